@@ -89,7 +89,7 @@ export interface ConvergeProgress {
   /** The time limit for this CRDT, if there is one. */
   timeMs?: number | undefined;
   schedules: number;
-  /** The number of schedules for this CRDT. Undefined: only time limits the run. */
+  /** The number of schedules to run for this CRDT. Undefined if the search has only a time limit. */
   schedulesInAll?: number | undefined;
   schedulesPerSecond: number;
   failed: number;

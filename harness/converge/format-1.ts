@@ -17,7 +17,10 @@ import type { World } from "./world/world.ts";
  * migration runs the steps and records them by name. The tables here must never change, or old files would decode differently.
  */
 
-/** A schedule is a header, [pool, finish, deep, random], and then one [kind, a, b, c] for each event. */
+/**
+ * A format 1 schedule is an integer array in groups of this size: a header, [pool, finish, deep, random], and then each event's kind
+ * and three arguments.
+ */
 const WIDTH = 4;
 // biome-ignore format: a table
 const KINDS = ["operation", "clock", "send", "deliver", "again", "lose", "cut", "heal", "restart", "amnesia", "collect", "forward"] as const;
@@ -101,7 +104,8 @@ function stepOf(
   if (event === "clock") return { event, region, ms: CLOCK_STEPS_MS[b % CLOCK_STEPS_MS.length]! };
   if (event === "amnesia")
     return { event, region, sameId: (b % 2 === 1 && world.adapter.survives?.includes("identity")) || undefined };
-  // The remaining event kinds still decode their arguments as in format 1, so the current code handles them.
+  // Only operations, clock jumps and total data loss need their own format 1 decoding. The current code decodes the other event kinds
+  // in the same way as format 1.
   if (!EVENTS[KIND[event]]!.choose(world, a, b, c)) return undefined;
   if (event === "send" || event === "forward") world.action.message = world.mail.count;
   return recordStep(world, event);

@@ -26,7 +26,10 @@ const FIRST_GENERATOR_BY_RULE = {
    * by the error's text, and always redeliver a sync message that was rejected.
    */
   hasDriftExperiment: 7,
-  /** If an action shows no effect while a timer is pending, the effect counts as deferred only if a fault-free run defers it too. */
+  /**
+   * An action that shows no effect while a timer is pending may be a debounced write. That explanation is accepted only if the effect
+   * is also delayed in a fault-free run.
+   */
   hasDeferralControl: 7,
   /** A search begins with systematic schedules (see replicas/opening.ts). */
   hasOpening: 8,

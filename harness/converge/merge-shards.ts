@@ -79,7 +79,7 @@ function isCutShort(
 function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = pieces as [ConvergeCrdt];
   const schedules = sum(pieces, (piece) => piece.schedules);
-  // The times of all shards are summed. So the speed below is the mean speed of one machine.
+  // Sum the shards' durations, so that the schedules per second computed from this total are the mean speed of one machine.
   const elapsedMs = sum(pieces, (piece) => piece.elapsedMs);
   const failed = addCountsByName(pieces.map((piece) => piece.failed));
   return {

@@ -79,7 +79,10 @@ export const convergePlanSchema = z.object({
 
 export type ConvergePlan = z.infer<typeof convergePlanSchema>;
 export type CrdtRef = ConvergePlan["crdts"][number] & {
-  /** True if the module exported a CRDT adapter in a guarded load, so it may use real I/O. A stored or received plan cannot set this. */
+  /**
+   * True if a trial load with I/O blocked showed that the module exports a CRDT adapter, which may use the real network and disk. A
+   * stored or received plan cannot set this.
+   */
   isAdapter?: boolean;
 };
 

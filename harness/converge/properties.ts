@@ -52,8 +52,8 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     isOffered: isAdapter,
     oracles: ["LOST-UPDATE", "ADD-LOST", "RESURRECTED", "DOUBLE-COUNT", "CAUSALITY", "VANISHED", "LIVE-RELOAD"],
   },
-  // This property has no check of its own. Any failure violates it if the counterexample shows that the server acknowledged the lost
-  // write.
+  // The property that acknowledged writes survive has no check of its own. A failure of any check violates it, if the counterexample
+  // shows that the server had acknowledged the lost write.
   {
     name: CONFIRMED_WRITES,
     claim: "replicas: convergence",
@@ -161,11 +161,17 @@ export const classOfOracle = (oracle: string): string =>
 /** Returns the `kind` by which known findings refer to a failed check. */
 export const findingTagOfOracle = (check: string): string => findingTag({ check, class: classOfOracle(check) });
 
-/** True if no action was visible on its own replica before a sync. Only the sequential baseline can then check the writes. */
+/**
+ * True if the application showed no user action's effect on the acting replica until it had synced. Its writes can then be checked
+ * only against a fault-free, sequential run of the same actions.
+ */
 export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
   offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
 
-/** For each property, the situations of which at least one must occur for it to pass. */
+/**
+ * Maps each property to the situations that could violate it, such as concurrent writes. The property can pass only if the search
+ * produced at least one of them.
+ */
 const BREAKING_SITUATIONS = [
   [RIGHT_VALUES, [SITUATION_LABELS.concurrentWrites, SITUATION_LABELS.concurrentRemove]],
   [CONFIRMED_WRITES, [SITUATION_LABELS.restartAfterAnswer]],

@@ -189,7 +189,7 @@ function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignR
  */
 async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const { plan, startThread, onProgress } = context;
-  // Aborts the other workers if one of them throws.
+  // Stops the concurrent searches of the other broken CRDTs if one search throws.
   const failure = new AbortController();
   const signal = context.signal === undefined ? failure.signal : AbortSignal.any([context.signal, failure.signal]);
   const runs: CrdtRun[] = new Array(plan.crdts.length);
@@ -305,8 +305,9 @@ export interface RunReplayOptions {
 }
 
 /**
- * Runs a counterexample again with the present code of `ref`. If nothing fails, `oracle` of the result is "".
- * @throws UsageError if the module gives no adapter, or the adapter lacks something that the steps use
+ * Replays a stored counterexample against the current code of the CRDT `ref`. The result's `oracle` is the name of the failed check,
+ * or "" if all checks pass.
+ * @throws UsageError if the module exports no adapter, or the adapter lacks something that the steps use
  */
 export async function runReplay(
   ref: CrdtRef,

@@ -232,7 +232,8 @@ async function searchAll(
   };
   const noteBroken = (thread: BrokenThread) => {
     const key = thread.schedule.join();
-    // Give up if the same schedule hangs twice. It is then one of the short prefixes that every partition runs, so all would hang.
+    // Abort the search if the same schedule hangs twice. Only the shortest schedules run more than once, at the start of every
+    // partition of the search space, so all remaining partitions would hang too.
     if (broken.some(({ schedule }) => schedule.join() === key)) isHopeless = true;
     else broken.push(thread);
     if (broken.length >= MAX_THREAD_CRASHES) isHopeless = true;

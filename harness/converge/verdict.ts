@@ -155,7 +155,7 @@ function describeSlowSearches(runs: readonly Pick<CrdtRun, "crdt">[], shards = 1
 const count = (number: number): string =>
   number < 1e9 ? Math.round(number).toLocaleString("en") : number.toExponential(1);
 
-/** An unfinished search never shows 100 %, and one that has started never shows 0 %. */
+/** Formats an unfinished search's progress as a percentage, without ever rounding it to a misleading 0% or 100%. */
 function percent(share: number): string {
   if (share < 0.001) return "less than 0.1%";
   return `${Math.min(99.9, share * 100).toFixed(1)}%`;

@@ -1,10 +1,13 @@
-// Tells from a module's export declarations, without running it, whether it is a CRDT adapter. A guarded load cannot show the exports of an
-// adapter that waits for a real server at its top level. Every doubt means "no", which leaves the decision to that guarded load.
+// Detects a CRDT adapter by parsing a module's exports, without running it. Unknown modules are loaded with the network blocked, which
+// fails for an adapter that connects to a real server at its top level. If parsing is inconclusive, the module is treated as unknown.
 import { readFileSync } from "node:fs";
 import { type AnyNode, parse, type Token } from "acorn";
 import { typeScriptLoader } from "../../core/load-module.ts";
 
-/** @param importers the files that re-export this one, to end a cycle */
+/**
+ * Whether the source text at `path` clearly exports a CRDT adapter. Follows re-exports, and runs no code.
+ * @param importers the files that re-export this one, to detect circular re-exports
+ */
 export async function declaresAdapter(path: string, importers: readonly string[] = []): Promise<boolean> {
   if (importers.includes(path)) return false;
   try {
@@ -17,7 +20,8 @@ export async function declaresAdapter(path: string, importers: readonly string[]
     // A file that also uses `defineReplicas` could replace its declared exports at run time.
     if (tokens.some((token) => Object(token).value === "defineReplicas")) return false;
     const exports = body.flatMap(listExports);
-    // A default export takes precedence, so it decides unless it merely repeats `createAdapter`.
+    // If the module has a default export, inspect only that, because it takes precedence over named exports. The exception is a
+    // default export that is just the `createAdapter` function.
     const main = exports.findLast(({ name }) => name === "default");
     const declares = async ({ value }: DeclaredExport): Promise<boolean> => {
       const resolved = resolveValue(value, body);
@@ -57,7 +61,7 @@ function resolveValue(node: AnyNode, statements: readonly AnyNode[]): AnyNode {
   return variables.find(({ id }) => nameOf(id) === node.name)?.init ?? statements.find(importsIt) ?? node;
 }
 
-/** The module that an `export … from`, a `require` or a translated import refers to. */
+/** Returns the module specifier of an `export … from`, a `require` call, or an import that was compiled from TypeScript. */
 function readSpecifier(node: AnyNode): string | undefined {
   if (node.type === "AwaitExpression") return readSpecifier(node.argument);
   if ("source" in node) return String(nameOf(node.source));

@@ -50,8 +50,9 @@ export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs =
 }
 
 /**
- * Runs only a module's top-level code, so that a child process can check whether it exits or hangs. Returns true if the code ran under
- * the guards and exported a CRDT adapter. A definition with `environment` is skipped, because it runs in a sandbox.
+ * Runs only a module's top-level code, so that a child process can check whether it exits or hangs. Returns true if the code ran with
+ * real I/O blocked and exported a CRDT adapter. A `defineReplicas` file with the `environment` option is skipped, because it runs in a
+ * sandbox.
  */
 export function evaluateTopLevel(path: string): Promise<boolean> {
   const load = async (): Promise<boolean> => {
@@ -82,7 +83,10 @@ async function loadGuarded<Value>(
 
 const importFileGuard = (): Promise<typeof import("../replicas/file-guard.ts")> => import("../replicas/file-guard.ts");
 
-/** Loads a definition without `environment`, but gives each replica its own copy of the user's modules. */
+/**
+ * Loads a `defineReplicas` file so that each replica gets its own instances of the user's modules, although the file does not request
+ * sandboxes with the `environment` option.
+ */
 export async function loadWithSeparateModules(ref: CrdtRef, separatesPackages: boolean): Promise<LoadedAdapter> {
   const { loadDevices } = await importDeviceLoader();
   return withRegionNames(await loadDevices(ref, { declaration: undefined, printsLogs: false, separatesPackages }), ref);
@@ -196,7 +200,8 @@ async function loadAdapterFactory(ref: CrdtRef): Promise<AdapterFactory> {
     return { create, takes: declared ?? (hasNoParameter(create) ? [] : undefined) };
   } catch (error) {
     const problem = failure(ref, error, "it could not be loaded");
-    // A native module or a child process cannot see files in memory, so the guard may be the cause.
+    // Holdfast redirects the module's file writes to memory, where native addons and child processes cannot see them. Mention that in
+    // the error, because it may be why the load failed.
     const file = isGuardedCode() ? (await importFileGuard()).findFileInMemory() : undefined;
     if (file !== undefined) problem.message += `\nIts write to ${file} was kept in memory. ${ADVICE_FOR_ADAPTER}`;
     throw problem;
@@ -419,9 +424,9 @@ export async function installVersions(refs: readonly CrdtRef[]): Promise<void> {
 }
 
 /**
- * Mixes versions of one library: the first region gets the first version, and so on. Only the fields and encodings that all versions have are
- * used.
- * @throws UsageError when they have no encoding or no field in common
+ * Combines the adapters for several versions of one CRDT library into a single adapter: the first region runs the first version, and
+ * so on. Only the fields and encodings that all versions support are tested.
+ * @throws UsageError if the versions have no encoding or no field in common
  */
 export function mixVersions(versions: readonly CrdtAdapter[]): CrdtAdapter {
   const [first] = versions as readonly [CrdtAdapter];
@@ -459,9 +464,9 @@ function commonField(one: Field, other: Field): Field {
 }
 
 /**
- * Returns the path with which `createRequire` finds this version of an npm package. The first time, npm installs it into a separate folder. Later
- * runs use this folder again.
- * @param spec `yjs@13.5.0`
+ * Installs one version of an npm package into its own cache folder, unless an earlier run has done so. Returns the path to pass to
+ * `createRequire` to load it.
+ * @param spec the package and version, such as `yjs@13.5.0`
  * @throws UnavailableError if npm cannot install it
  */
 async function installedPackage(spec: string, cache = cacheFolder()): Promise<string> {

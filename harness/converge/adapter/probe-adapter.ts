@@ -112,7 +112,10 @@ const isRegister = (field: Field) => field.type === "register" || field.type ===
 /** Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is a failure. */
 const isLostInJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
 
-/** The three replicas of a probe run. If the adapter has a server, FIRST is the server and the others are its clients. */
+/**
+ * The ids of the three replicas that are used to detect an adapter's capabilities. If the adapter has a server, FIRST is the server
+ * and the others are its clients.
+ */
 const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 
 /** The number of client pushes used to detect a server that delays persistence, such as one that flushes every second push. */
@@ -209,7 +212,8 @@ class Probe {
       const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...pull];
       const { failure, wasProlonged } = await this.run(steps, this.traits, false);
       if (failure === undefined && !wasProlonged) continue;
-      // Pagination cannot explain a failure with a single write, or a failure that persists when pagination is allowed.
+      // Do not blame paginated sync if a single write already fails, or if the same steps still fail when the checks allow for
+      // pagination.
       if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
       this.traits = inParts;
       return true;
@@ -242,7 +246,10 @@ class Probe {
     return await this.findOperation(field, "decrement", field.decrements, { kind: "increment", amount: -1 });
   }
 
-  /** An operation is unsupported if it throws, is refused or does nothing. A wrong effect is left to the search. */
+  /**
+   * Tries one kind of operation on a field, and reports it as unsupported if it throws, is rejected or has no effect. A wrong effect
+   * is a bug, which the main search reports.
+   */
   private async findOperation(
     field: Field,
     kind: Unsupported["kind"],

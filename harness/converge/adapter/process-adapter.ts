@@ -23,8 +23,9 @@ export interface ProcessAdapterOptions {
 }
 
 /**
- * Replicas that live in a process of another language. It reads lines of JSON, each an array of steps, and answers each
- * with a line: an array of as many results. A step is an array, `[name, replica, ...]`, the replica being a number:
+ * Creates an adapter whose replicas run in an external process, so that the CRDT can be written in any language. The process reads
+ * one JSON array of requests per line, and replies with one line that holds an array of their results. Each request is an array,
+ * `[name, replica, ...]`, where `replica` is a number:
  *
  *     ["hello"]                                        -> the declaration: name, fields, encodings, network, ..., can
  *     ["reset"]                                        -> null; all replicas are forgotten
@@ -37,11 +38,11 @@ export interface ProcessAdapterOptions {
  *     and those that `can` lists: ["state", replica], ["version", replica], ["stamp", replica], ["tombstones", replica],
  *     ["collect", replica, cut], ["rights", replica, field, key]
  *
- * A result that is an object with the one property `error` is an exception. Operations, requests, contexts and cuts are
- * those of the contract. All declared parts of the contract that are data may stand in the declaration; `can` lists what
- * the replicas have of "state", "version", "collect", "tombstones", "stamp", "rights". A message of a type with `hlc` is
- * an object with the sender's `stamp`.
- * @throws UsageError when the process does not say what it is
+ * To report an exception, the process returns an object whose only property is `error`. The arguments `operation`, `request`,
+ * `context` and `cut` have the same meaning as in `CrdtAdapter`. The declaration may contain any `CrdtAdapter` property that is plain
+ * data. Its `can` lists the optional methods that the replicas implement: "state", "version", "collect", "tombstones", "stamp" and
+ * "rights". If it declares a hybrid logical clock (`hlc`), each message must be an object with the sender's timestamp in `stamp`.
+ * @throws UsageError if the process does not reply to "hello" with a valid declaration
  */
 export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAdapter {
   if (command.length === 0) throw new UsageError("A replica process needs a command.", { code: "BAD_ADAPTER" });
@@ -95,7 +96,8 @@ function readDeclaration(answer: unknown, command: string): Declaration {
   const { can, hlc, fields, ...rest } = parsed.data;
   const declared = {
     ...rest,
-    // Messages and states are parsed from JSON, so they share no objects.
+    // Declare the replicas as mutable. Their messages and states are parsed from JSON on each read, so object identity cannot show
+    // that a value is unchanged.
     style: "mutable",
     fields: Array.isArray(fields) ? fields.map(withJsonValues) : fields,
     hlc: hlc && { ...hlc, messageStamp },
@@ -232,8 +234,8 @@ const isError = (result: unknown): result is { error: unknown } =>
   typeof result === "object" && result !== null && "error" in result && Object.keys(result).length === 1;
 
 /**
- * A process that gets requests as lines and answers with lines. The caller waits for the answer, because replicas are synchronous. Named
- * pipes are used, because Node can only read its own pipes asynchronously.
+ * A synchronous, line-based request and response channel to a child process. It must block, because the replica methods that use it
+ * are synchronous. It uses named pipes, because Node can read a child's standard pipes only asynchronously.
  */
 export class LinePipe {
   private readonly child: ChildProcess;
@@ -331,8 +333,8 @@ function makePipes(...paths: readonly string[]): void {
 }
 
 /**
- * The key of a global hook that notes the id of the replicas' process. If a thread hangs while it reads from this process, the thread's parent
- * kills the process. The hook is global because an adapter may load a second copy of this module.
+ * The `globalThis` key of a hook that records the pid of the external replica process. If a worker thread hangs while reading from
+ * that process, the parent thread kills the process. The hook is global because an adapter may load a second copy of this module.
  */
 const CHILD_PID_HOOK = Symbol.for("holdfast.noteChildPid");
 

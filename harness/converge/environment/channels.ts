@@ -90,7 +90,7 @@ export class MessagePort extends BrowserEventTarget {
   }
 }
 
-/** Copies a message, but keeps the ports in it, which `structuredClone` does not know. */
+/** Deep-copies a message, but passes simulated `MessagePort` objects by reference, because `structuredClone` does not support them. */
 function cloneAroundPorts(value: unknown): unknown {
   if (value instanceof MessagePort) return value;
   if (Array.isArray(value)) return value.map(cloneAroundPorts);

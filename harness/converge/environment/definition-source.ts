@@ -79,8 +79,8 @@ export class DefinitionSource {
   }
 
   /**
-   * True if the file has top-level code that both sides run and that may need a browser. The simulated server then needs browser
-   * globals too.
+   * True if the file has top-level code that runs on both the clients and the server, and that may need a browser. The simulated
+   * server then needs browser globals too.
    */
   get sharesClientCode(): boolean {
     const skipped = [...this.listSkippedStatements("client"), ...this.listSkippedStatements("server")];
@@ -115,8 +115,8 @@ export class DefinitionSource {
   }
 
   /**
-   * Lists the definition's server-only options for a client, and vice versa. Conditional options are excluded, because stubbing one
-   * would hide that it is undefined.
+   * Lists the `defineReplicas` options to replace with empty stubs: the server's options on a client, and vice versa. An option with a
+   * conditional value is kept, because it may be undefined, and a stub would make it appear defined.
    */
   private listForeignMembers(role: Role): Property[] {
     const members = findMembers(this.definition, MEMBERS_BY_ROLE[role === "client" ? "server" : "client"]);

@@ -65,7 +65,10 @@ export class DeviceModules implements LoaderHost {
     return file !== this.script && this.project.isShared(file);
   }
 
-  /** Whether a loaded module outlives its device. None does, so even npm packages can be bound to one device's `globalThis`. */
+  /**
+   * Whether a loaded module stays cached after its simulated device stops. Always false, so even npm packages can safely capture that
+   * device's `globalThis`.
+   */
   isLasting(): boolean {
     return false;
   }

@@ -185,7 +185,8 @@ function confineDevices(): void {
     sandbox.server.listen(this as http.Server, args);
     return this;
   };
-  // Fastify looks up `localhost` before it listens. The network guard refuses all other names.
+  // Answer DNS lookups of `localhost` in the simulation, because Fastify makes one before it listens. Lookups of all other names stay
+  // blocked.
   replace(dns, "lookup", (args, guarded) => {
     if (args[0] !== "localhost" || !runningSandbox()) return guarded();
     const found = Object(args[1]).all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];

@@ -43,7 +43,8 @@ export class Disk {
   storeCookie(text: string, url: string, http = true): void {
     const cookie = Cookie.parse(text);
     if (!cookie) return;
-    // tough-cookie counts `Max-Age` from the last access, but a browser counts it from now.
+    // Convert `Max-Age` to a fixed expiry date. A browser counts it from when the cookie is set, but the tough-cookie library counts
+    // it from the last access.
     if (cookie.maxAge !== null) Object.assign(cookie, { expires: cookie.expiryDate(new Date()), maxAge: null });
     this.jar ??= new CookieJar();
     this.jar.setCookieSync(cookie, url, { ignoreError: true, http });

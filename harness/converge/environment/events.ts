@@ -20,7 +20,7 @@ export class BrowserEventTarget extends EventTarget {
   }
 }
 
-/** An event with further fields, such as a `StorageEvent`. */
+/** An `Event` that exposes its constructor's `fields` as properties, to simulate subclasses such as `StorageEvent`. */
 export class EventWithFields extends Event {
   constructor(type: string, fields: object = {}) {
     super(type, fields);

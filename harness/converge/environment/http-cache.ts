@@ -19,7 +19,10 @@ interface CacheEntry {
 export class HttpCache {
   private readonly entries = new Map<string, CacheEntry>();
 
-  /** @param mode the `cache` option of `fetch` */
+  /**
+   * Returns the cached response to a GET request, if there is one that is still fresh and satisfies its `Vary` header.
+   * @param mode the `cache` option of `fetch`
+   */
   find(request: HttpRequest, mode: string): HttpResponse | undefined {
     const entry = this.entries.get(request.url);
     if (!entry || request.method !== "GET" || bypassesCache(request, mode)) return undefined;
@@ -34,7 +37,10 @@ export class HttpCache {
     return matches && ageMs >= 0 && ageMs < entry.lifetimeMs ? entry.response : undefined;
   }
 
-  /** Caches the response to a GET if it is cacheable. A successful write evicts the URL's entry, but a refused one leaves it stale. */
+  /**
+   * Caches the response to a GET if it is cacheable. A write, such as a PUT, evicts the URL's cached response, unless the server
+   * answered it with an error status.
+   */
   update(request: HttpRequest, response: HttpResponse, mode: string): void {
     const isGet = request.method === "GET";
     const isAcceptedWrite = WRITING_METHODS.includes(request.method) && response.status < 400;

@@ -25,7 +25,7 @@ function keepCallerStack(write: (...args: unknown[]) => WriteRequest): typeof wr
 
 let library: FakeIndexedDb | undefined;
 
-/** Loads the package on first use, because that is slow, and many definitions never need it. */
+/** Loads the fake-indexeddb package on first use, because it is slow to load and many applications never use IndexedDB. */
 export function loadIndexedDb(): FakeIndexedDb {
   if (library) return library;
   library = outsideReplicas((): FakeIndexedDb => createRequire(import.meta.url)("fake-indexeddb"));

@@ -61,7 +61,10 @@ export interface DeviceOptions {
   checkOptions?(given: unknown): void;
 }
 
-/** @throws UsageError if the file cannot be loaded, or its definition is invalid */
+/**
+ * Loads a `defineReplicas` file as an adapter whose replicas each run in their own sandbox.
+ * @throws UsageError if the file cannot be loaded, or its definition is invalid
+ */
 export async function loadDevices(
   ref: CrdtRef,
   { declaration, printsLogs, separatesPackages = true, checkOptions }: DeviceOptions,

@@ -151,7 +151,10 @@ const LIBRARY_FOLDER = dirname(resolveDistFile("harness"));
 /** Packages that Holdfast replaces with simulated versions on every device, whether or not they are installed. */
 export const REPLACED_PACKAGES: readonly string[] = ["ws", "node-fetch", "cross-fetch", "server-only"];
 
-/** Applies an entry of `mocks` such as `"@/*": "./src/*"`. */
+/**
+ * Rewrites an import path by the first matching wildcard alias in the `mocks` option, such as `"@/*": "./src/*"`. Returns undefined if
+ * none matches.
+ */
 function applyAliases(name: string, mocks: Mocks): string | undefined {
   const key = Object.keys(mocks).find((each) => each.endsWith("*") && name.startsWith(each.slice(0, -1)));
   return key && String(mocks[key]).replace("*", () => name.slice(key.length - 1));

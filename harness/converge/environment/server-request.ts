@@ -1,12 +1,16 @@
 // The `Request` that a simulated server's handler receives.
 import type { HttpRequest } from "../replicas/sandbox.ts";
 
-/** Has its own abort signal, because passing one to Node's constructor costs more than the rest of the request. */
+/**
+ * A `Request` that the simulation can abort. It overrides `signal`, because passing a signal to Node's `Request` constructor takes
+ * longer than the rest of the request.
+ */
 export class ServerRequest extends Request {
   readonly #disconnect = new AbortController();
 
   static {
-    // TypeScript declares `signal` as a field, which a class cannot override with a getter.
+    // Define the `signal` getter at run time, because TypeScript declares `Request.signal` as a field, which a subclass may not
+    // override with a getter.
     Object.defineProperty(ServerRequest.prototype, "signal", {
       get(this: ServerRequest): AbortSignal {
         return this.#disconnect.signal;

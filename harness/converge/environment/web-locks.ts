@@ -12,7 +12,7 @@ const conflicts = (one: LockRequest, other: LockRequest): boolean =>
   one.name === other.name && (one.mode === "exclusive" || other.mode === "exclusive");
 
 export class LockManager {
-  /** The held and the waiting requests, in the order in which they are granted. */
+  /** All lock requests, both granted and waiting, in the order in which they get their locks. */
   #requests: LockRequest[] = [];
 
   request(name: string, ...args: unknown[]): Promise<unknown> {

@@ -34,7 +34,10 @@ export class WebServer {
       this.nodeServers.push(http.createServer(this.app as http.RequestListener));
   }
 
-  /** Takes the place of `server.listen()`, and opens no port. */
+  /**
+   * Simulates `listen()` on a Node HTTP server: registers the server for simulated requests and emits `listening`, without opening a
+   * port.
+   */
   listen(server: http.Server, args: unknown[]): void {
     const port = Number(Object(args[0]).port ?? args[0]);
     server.address = () => ({ address: "127.0.0.1", family: "IPv4", port });
@@ -137,7 +140,10 @@ async function callWebHandler(handle: (request: Request) => unknown, request: Ht
   return { status: response.status, headers: [...response.headers], content };
 }
 
-/** Uses Node's own HTTP client and server, so that frameworks get real request and response objects. Returns undefined if the server hangs up. */
+/**
+ * Sends a request to a Node HTTP server over an in-memory socket, so that frameworks get real request and response objects. Returns
+ * undefined if the server closes the connection without responding.
+ */
 function callNodeServer(
   server: http.Server,
   { url, method, headers, body }: HttpRequest,

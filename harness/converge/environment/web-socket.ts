@@ -87,13 +87,13 @@ export class SocketEnd extends EventEmitter {
     this.#post({ type: "close", code, reason: String(reason) });
   }
 
-  /** Closes this end without waiting for the other. */
+  /** Closes the WebSocket abruptly, without waiting for the peer's close frame. */
   terminate(): void {
     SocketEnd.prototype.close.call(this, ABNORMAL_CLOSE.code);
     setImmediate(() => this.receiveFrame(ABNORMAL_CLOSE));
   }
 
-  /** Completes the handshake at the server. */
+  /** Opens the server's end of the WebSocket, and tells the client that its handshake was accepted with this subprotocol. */
   acceptHandshake(protocol: string): void {
     if (this.readyState !== STATES.CONNECTING) return;
     this.readyState = STATES.OPEN;
@@ -151,9 +151,13 @@ export class SocketEnd extends EventEmitter {
     return this.binaryType === "arraybuffer" ? new Uint8Array(data).buffer : Buffer.from(data);
   }
 
-  /** Calls a browser's listeners with an event that has `fields`, and the listeners of `ws` with `args`. */
+  /**
+   * Emits a WebSocket event through both APIs: `addEventListener` listeners get an event object with `fields`, and the `ws` package's
+   * `on()` listeners get `args`.
+   */
   #fire(type: string, fields: object, args: unknown[]): void {
-    // A subclass may override `dispatchEvent`, which a browser does not call for its own events.
+    // Bypass any `dispatchEvent` override in the application's subclass, because a browser does not call overrides for the events that
+    // it fires itself.
     SocketEnd.prototype.dispatchEvent.call(
       this,
       type === "message" ? new MessageEvent(type, fields) : new EventWithFields(type, fields),

@@ -199,9 +199,9 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 
 /**
- * Diagnoses for an application's failure, by the fault in its counterexample. Most have no fix, because shrinking shows that a fault
- * is required, but not how the code mishandles it. Overlapping calls and reordering can be side effects of other steps, so their texts
- * avoid "requires".
+ * Maps the fault in an application's counterexample to the likely cause that the report prints. Most entries suggest no fix, because
+ * shrinking shows that a fault is required, but not how the code mishandles it. The texts for overlapping calls and reordering do not
+ * claim that the failure requires them, because they can be side effects of other steps.
  */
 const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: { cause: "In this counterexample, two calls overlap." },
@@ -245,8 +245,8 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);
   if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
-  // If the failure needs no fault, prefer the diagnosis that traces the lost or resurrected value. The generic advice is to declare
-  // that the server removes data, which would only hide a resurrected value.
+  // If the failure needs no fault, omit the generic diagnosis in favour of the one that traces the lost or resurrected value. The
+  // generic one advises declaring that the server removes data, which would only hide a resurrected value.
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };

@@ -25,7 +25,8 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
     const isKnown = (item: unknown) => inserts.some((insert) => same(written[insert], item));
     return mismatch(world, region, cell, shown, expected, { repeated: items.every(isKnown) && order.includes(-1) });
   }
-  // If two regions restore an item by concurrent undos, it shows twice. The order of the two copies cannot be checked.
+  // Skip the order check if a list item appears twice, as it does after two regions restore it by concurrent undos. The two copies
+  // cannot be told apart.
   if (field.undo && hasDuplicates(inserts, written)) return true;
   const swapped = world.lists!.note(order);
   if (!swapped) return true;
@@ -83,13 +84,19 @@ function judgeMovable(
   return isRight || mismatch(world, region, cell, items, [distinct], { repeated });
 }
 
-/** The index of the first equal item, or -1. Most items are numbers or strings, for which `indexOf` is faster. */
+/**
+ * Returns the index of the first item that deeply equals `wanted`, or -1. Numbers and strings, the usual items, are found with the
+ * faster `indexOf`.
+ */
 function placeOf(items: readonly unknown[], wanted: unknown): number {
   const isObject = typeof wanted === "object" && wanted !== null;
   return isObject ? items.findIndex((item) => same(item, wanted)) : items.indexOf(wanted);
 }
 
-/** Whether an erase of the item was concurrent with its moves. */
+/**
+ * Whether the region may have received an erase of this list item that is concurrent with the item's moves. The item may then
+ * correctly be missing.
+ */
 function isErasedConcurrently(
   { truth, operationLog }: World,
   region: number,

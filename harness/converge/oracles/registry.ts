@@ -3,7 +3,10 @@ import { END_ORACLES, LAW_ORACLES } from "./end-oracles.ts";
 import type { Oracle } from "./oracle.ts";
 import { VALUE_ORACLES } from "./value-oracles.ts";
 
-/** CRASH and `RUNNER_ORACLES` hold only descriptions for reports, because the schedule runner detects these failures itself. */
+/**
+ * The report text for a CRASH failure. Like the entries of `RUNNER_ORACLES`, it has no check function, because the schedule runner
+ * detects the failure itself.
+ */
 const CRASH: Oracle = {
   name: "CRASH",
   title: "it threw, hung or broke the adapter contract",

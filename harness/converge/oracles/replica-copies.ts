@@ -34,7 +34,10 @@ export class ReplicaCopies {
     this.survivesDuplicates = world.capabilities.survivesDuplicates;
   }
 
-  /** Samples two adjacent encoding names, using the schedule's random bits. With `onAllRegions`, returns all names. */
+  /**
+   * Picks two of the adapter's message encodings at random, to limit the cost of checking the merge laws. With `onAllRegions`, returns
+   * all of them.
+   */
   private sampleEncodings(names: readonly string[]): readonly string[] {
     if (this.onAllRegions || names.length <= 2) return names;
     const first = (this.world.finishBits >>> 6) % names.length;
@@ -74,7 +77,10 @@ export class ReplicaCopies {
     return !buffered || truth.covers(region, truth.received, region * truth.words);
   }
 
-  /** Whether the saved state of this region has all operations that the region has received. */
+  /**
+   * Whether the replica's `save()` must include every operation that it has received. It need not if the replica is a server that
+   * persists asynchronously, or if it has buffered operations that it does not persist.
+   */
   savesAll(region: number): boolean {
     if (this.world.capabilities.writesLate && region === 0) return false;
     return this.world.adapter.persistsPending !== false || this.isSettled(region);
@@ -178,7 +184,7 @@ export class ReplicaCopies {
     return lacking.every(needed) ? { from: first, to: ownCount } : undefined;
   }
 
-  /** The message after encoding and decoding. Undefined: the adapter has no codec. */
+  /** Returns the message after a round trip through the adapter's codec, or undefined if the adapter has no codec. */
   throughCodec(message: unknown): Task<unknown> {
     return roundTripThroughCodec(this.world.adapter, message);
   }

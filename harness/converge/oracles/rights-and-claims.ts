@@ -25,7 +25,8 @@ function checkRightsOf(world: World, touched: Region, group: CellGroup): boolean
   for (let number = 0; number < truth.count; number++) {
     if (truth.cell[number] !== cell) continue;
     const { kind, to, amount } = operations[number]!;
-    // When delivery is uncertain, count increments but not decrements, so that a correct CRDT never fails.
+    // If it is uncertain whether any region still has an operation, count it only if it is an increment. That overestimates the
+    // counter's value, so a correct CRDT never fails this check.
     const isKnown = kind === "increment" ? truth.mayHave : truth.knows;
     if (!regions.some(({ index }) => isKnown.call(truth, index, number))) continue;
     value += truth.amount[number]!;
@@ -66,7 +67,7 @@ export function checkClaims(world: World, region: Region, cell: Cell, claim: num
   }
 }
 
-/** Whether a replica or a message still holds the operation. */
+/** Whether an operation still exists on some replica or in some message, and so has not been permanently lost. */
 function isCarried({ truth, regions, mail }: World, operation: number): boolean {
   if (regions.some(({ index }) => truth.knows(index, operation))) return true;
   const bit = 1 << (operation & 31);

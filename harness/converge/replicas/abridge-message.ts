@@ -6,7 +6,7 @@ import { listWrittenValues } from "./copy.ts";
 /** Matches field names that usually hold a timestamp or version. A wrong match affects only the report's text, and never the verdict. */
 const STAMP_FIELD = /updat|modif|edited|stamp|clock|lamport|version|revision|^(rev|ts?|at|m?time|hlc)$/i;
 const SYNC_FIELD = /cursor|since|after|seq|offset|ack|delet|remov|tomb|error|^(type|kind|ok)$/i;
-/** A message of at most this length is shown whole. */
+/** The report shows a message unabridged if its text has at most this many characters. */
 const SHORT_LENGTH = 44;
 
 const isPlainObject = (value: unknown): value is Record<string, unknown> =>

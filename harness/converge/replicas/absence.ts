@@ -14,15 +14,19 @@ import type { AbsenceStep } from "./steps.ts";
 const USABLE_SHARE_OF_LIMIT = 0.9;
 const TIME_TO_CATCH_UP_MS = HOUR_MS;
 /**
- * The most timers that a device may fire while a full day is simulated without skipping. Enough for a cron job that polls each second
- * on a server, or each minute on a replica.
+ * The most timers that a device may fire during a simulated day in which every timer runs at its exact time. That is enough for a cron
+ * job that polls each second on a server, or each minute on a replica.
  */
 const MAX_PUNCTUAL_TIMERS = { server: 200_000, replica: 3_000 };
 /**
- * The cost of one message, charged to the timer budgets of its sender and its receiver. A message is slower to simulate than a timer.
+ * While a full day is simulated, each device may fire only a limited number of timers. A message is slower to simulate than a timer,
+ * so it counts as this many timers for both its sender and its receiver.
  */
 const MESSAGE_WEIGHT = 100;
-/** A long period passes in at most this many jumps. A repeating timer fires once per jump, however short its interval is. */
+/**
+ * A long offline period is simulated in at most this many jumps of virtual time. A repeating timer fires only once per jump, however
+ * short its interval is.
+ */
 const MAX_TIME_JUMPS = 32;
 
 /**

@@ -83,7 +83,11 @@ export class Device {
     return this.calls.length > 0 && (this.hasPendingCall("action") || this.hasPendingCall("receive"));
   }
 
-  /** Schedules `call` to run when virtual time next advances. To test a race, `second` starts `turns` microtasks later (see MAX_MICROTASK_DELAY for longer delays). */
+  /**
+   * Schedules a call into the application, to run when virtual time next advances. To test a race condition, `second` starts shortly
+   * after `call`.
+   * @param turns the delay between the two calls, in microtasks (see MAX_MICROTASK_DELAY for longer delays)
+   */
   start(call: ApplicationCall, second?: ApplicationCall, turns = 0): void {
     const { process } = this;
     this.calls.push(call);

@@ -236,7 +236,8 @@ export class DeviceCluster implements DeviceObserver {
       device.start(call);
       await this.complete(device, call);
     }
-    // Fire the replica's remaining short timers before it stops. Otherwise a task queue that a library shares between replicas could wait for them forever.
+    // Fire the replica's remaining short timers before it stops. A library may share one task queue between all replicas, and that
+    // queue would block forever on a timer that never fires.
     if (this.time.hadTimers) await this.settle();
     for (const request of device.requests) request.settle = undefined;
     process.end();

@@ -12,7 +12,10 @@ import { performStep, runWithReplicas } from "./run-schedule.ts";
 import { beginControlRun } from "./sequential-baseline.ts";
 import { type ActionStep, DELIVER_ALL_MESSAGES } from "./steps.ts";
 
-/** Schedules with more actions skip the check for edits lost during a sync, because it reruns the whole schedule several times. */
+/**
+ * The check for edits lost during a sync runs only on schedules with at most this many actions, because it reruns the whole schedule
+ * several times.
+ */
 const MAX_ACTIONS = 6;
 /**
  * How many reruns must all lose an edit before the loss is reported. Each rerun uses different random numbers and clocks. If random
@@ -96,7 +99,8 @@ function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<
     ((step.event === "sync" || step.event === "arrive") && [step.region, step.to].includes(region));
   if (!start.every(belongsToSync)) return undefined;
   const action: ActionStep = { ...edit.step, picks: edit.choices.made };
-  // Each variant runs this step twice: to finish the interrupted sync, and to upload the edit before any other replica syncs.
+  // Each rerun of the schedule gets two syncs: one to finish the sync that the edit interrupted, and one to upload the edit before
+  // any other replica syncs.
   const sync: RecordedStep = {
     event: "sync",
     id: CONTROL_STEP_ID,

@@ -27,9 +27,15 @@ import { andThen } from "./transfers.ts";
 
 /** A step that lets time pass stops after firing this many timers, so that a short `setInterval` cannot use up the time budget. */
 const MAX_TIMERS_FIRED_PER_WAIT = 100;
-/** The limit for a wait until a replica syncs. It allows a minute of animation frames on each of five devices. */
+/**
+ * The most timers to fire while waiting for a replica to send a message. That is enough for a minute of animation frames on each of
+ * five devices.
+ */
 const MAX_TIMERS_BEFORE_MESSAGE = 20_000;
-/** To race two messages, the second is delivered while the first one's handler awaits a timer. Timers further away than this are not used. */
+/**
+ * To race two messages, the second is delivered while the first one's handler awaits a timer. Only timers that are due within this
+ * time are considered.
+ */
 const MAX_HANDLER_WAIT_NS = 1e9;
 
 /** Devices start this far apart, because some libraries derive their ids from the start time. */
@@ -363,7 +369,8 @@ export class ScheduleExecution {
     // After a connection fault, mark unconfirmed actions as having an unknown outcome, because an offline device may drop them or
     // queue them invisibly.
     if (device.hadConnectionFault) history.noteLoss();
-    // An action that left a timer pending, such as a debounced write, may change the view later. A later change then cannot be blamed on a sync.
+    // Disable the check that syncs do not revert writes if the action may be incomplete and left a timer pending, as a debounced write
+    // does. A later change of the view could come from that timer instead of a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
     act.hasStartedTimer = (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer;
     if (mayBeIncomplete && !device.isBusy && act.hasStartedTimer) singleWriter.disable();
@@ -433,7 +440,10 @@ export class ScheduleExecution {
     return message === undefined ? undefined : devices.prepareArrival(message);
   }
 
-  /** A replica runs one sync at a time, because few applications support concurrent calls of `sync`. */
+  /**
+   * Whether the application's `sync()` can be called on this replica now. Calls never overlap, because few applications support
+   * concurrent syncs.
+   */
   private canSync(device: Device): boolean {
     return this.devices.application.definition.sync !== undefined && !device.hasPendingCall("sync");
   }
@@ -488,7 +498,10 @@ export class ScheduleExecution {
       : this.deliver(message);
   }
 
-  /** Delivers a duplicate, or a message that was considered lost. Requests are duplicated only with `repeatsRequests`. Responses never arrive late. */
+  /**
+   * Delivers a message again, or delivers a dropped message late. Returns false if the network does not allow that: requests are
+   * duplicated only with the `repeatsRequests` option, and responses never arrive late.
+   */
   private repeat(message: number): boolean | Promise<boolean> {
     const { mail, coverage } = this.world;
     const { fifo, causal } = this.world.capabilities;
@@ -577,7 +590,7 @@ export class ScheduleExecution {
     if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
     await this.finishPendingWrites();
     const isReload = !isServer && this.devices.application.definition.environment !== undefined;
-    // Do not restart during a handler: its message would be lost, and the sender has no reason to resend it.
+    // Skip the restart while the replica is handling a message. That message would be lost, and its sender has no reason to resend it.
     if (isReload ? device.hasPendingCall("receive") || !device.isConnected : device.isBusy) return false;
     if (isReload) await this.unload(device);
     const how = isReload ? ", and keeps only its storage" : " from what it saved";

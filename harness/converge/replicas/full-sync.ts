@@ -23,16 +23,19 @@ const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 /** Waiting for convergence fires a limited number of timers. A timer that sends a message is slower to simulate, so it counts as this many. */
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
 /**
- * The limit on follow-up timers, which are started by other timers during a full sync. They must fire too, because a retry often
- * chains several timers.
+ * A full sync waits for the timers that were pending when it began. Until this many have fired, it also waits for newly started
+ * timers, because a retry often chains several.
  */
 const MAX_CHAINED_TIMERS = 8;
 /**
- * After this many timers have fired, time jumps straight to the awaited timer. Otherwise a 1 s interval would fire 86,400 times before
- * a nightly job.
+ * While waiting for a distant timer, virtual time jumps straight to it once this many timers have fired. Otherwise a 1 s interval
+ * would fire 86,400 times before a nightly job.
  */
 const TIMERS_BEFORE_SKIPPING = 200;
-/** Replicas may always sync this many times before they are reported as never becoming idle. More actions and more data raise the limit. */
+/**
+ * The minimum number of sync rounds to allow before replicas are reported as never becoming idle. The actual limit grows with the
+ * number of actions and the size of the data.
+ */
 const MIN_SYNC_ROUND_LIMIT = 40;
 /** The message budget for each pair of replicas in each round of syncing. Replicas that exceed the total are reported as never becoming idle. */
 const MAX_MESSAGES_PER_LINK_AND_ROUND = 8;
@@ -275,7 +278,8 @@ class FullSync {
         continue;
       }
       if (viewsAgree(replicas)) return;
-      // Count the sync rounds in which no new message was sent. New messages may mean progress, as in a paginated sync, but the overall round limit still applies.
+      // Only sync rounds without any new message count towards giving up. A new message may mean progress even if no view changed, as
+      // in a paginated sync.
       if (seen.size === seenBefore) silent++;
       if (silent > MAX_SYNC_RETRIES || this.exceedsRoundLimit(++unchanged)) return;
       if (unchanged <= MAX_SYNC_RETRIES) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
@@ -353,8 +357,8 @@ class FullSync {
   }
 
   /**
-   * Whether virtual time may advance by hours to reach a distant timer. If Holdfast starts the application's syncs, no sync runs
-   * during such a wait, so two sync rounds without a change must come first.
+   * Whether virtual time may advance by hours to reach a distant timer. An application that syncs only when Holdfast triggers it
+   * cannot sync during that wait, so it must first complete two sync rounds without a change.
    */
   private mayWaitLong(): boolean {
     const { world, devices, changes } = this.execution;

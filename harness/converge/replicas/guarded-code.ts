@@ -22,7 +22,10 @@ export function runAsGuardedCode<Value>(work: () => Value, ownsThread: boolean):
   return work();
 }
 
-/** Gives a CRDT adapter real I/O, which it needs for replicas in another process or in a database. */
+/**
+ * Lifts the restrictions on network and file access. A CRDT adapter needs real I/O if its replicas run in another process or in a
+ * database.
+ */
 export function liftGuards(): void {
   (asyncScope.getStore() ?? threadScope).isActive = false;
 }

@@ -10,7 +10,10 @@ import { findLostField } from "./view-differences.ts";
 /** Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only identify timestamps and random ids. */
 const MAX_SINGLE_ACTION_RUNS = 4;
 
-/** The values to compare for two actions: after running them concurrently, before them, after each serial order, and after each alone. Inner arrays are reruns. */
+/**
+ * The data that the lost-update check compares for a pair of actions: before both, after running them concurrently, after each of the
+ * two sequential orders, and after each action alone. Each inner array has one entry per rerun.
+ */
 interface ViewsByExecutionOrder {
   concurrent: unknown;
   before: unknown;

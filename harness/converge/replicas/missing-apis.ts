@@ -1,4 +1,5 @@
-// Keeps a browser API that devices lack from being reported as the application's bug, even if the application catches the exception.
+// Detects failures that may be caused by a browser API that the simulation lacks, so that they are not reported as bugs in the
+// application. This works even if the application catches the exception.
 import type { Application } from "./application.ts";
 import { definitionError } from "./definition.ts";
 import type { MissingApi } from "./sandbox.ts";

@@ -23,7 +23,10 @@ export const ADVICE_FOR_ADAPTER =
 
 let isInstalled = false;
 let refusalOutsideReplicas: UsageError | undefined;
-/** Set by `failLikeOfflineNetwork`. */
+/**
+ * Receives the error for each blocked call outside a replica, which then does not fail the module's load. Set by
+ * `failLikeOfflineNetwork`.
+ */
 let onRefusal: ((error: UsageError) => void) | undefined;
 
 /** Ends the run with a usage error that names the caller's line, even if the application catches the exception. */
@@ -56,9 +59,9 @@ export async function loadWithoutNetwork<Value>(load: () => Promise<Value>): Pro
 }
 
 /**
- * Makes refused requests and connections fail asynchronously, and reports them to `listener` instead of failing the load. A module that
- * does not wait for the network then finishes loading, so its exports can be inspected. Only a disposable process may call this, because
- * nobody may handle those errors.
+ * Makes blocked requests and connections fail asynchronously, as if the machine were offline, and reports them to `listener` instead
+ * of failing the load. A module that does not await the network then finishes loading, so its exports can be inspected. Call this only
+ * in a disposable process, because the errors may go unhandled.
  */
 export function failLikeOfflineNetwork(listener: (error: UsageError) => void): void {
   onRefusal = listener;

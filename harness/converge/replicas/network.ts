@@ -162,7 +162,10 @@ export class Network {
     return (kind === "message" || kind === "state") && this.world.capabilities.survivesDuplicates;
   }
 
-  /** Rules out late copies of all messages sent so far, because no network holds a stray packet for days. */
+  /**
+   * Prevents all messages sent so far from being redelivered after a long offline period, because no real network delays a packet for
+   * days.
+   */
   expireSentMessages(): void {
     this.firstUnexpiredMessage = this.world.mail.count;
   }

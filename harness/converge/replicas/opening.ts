@@ -197,7 +197,8 @@ export class OpeningPlanner {
   private actWithNewValue(device: Device, name: string, repetition: number): ActionStep {
     const [previous, earlier] = this.execution.history.records.filter(({ step }) => step.name === name).reverse();
     const picks = pickAnotherValue(previous?.choices, repetition);
-    // `pickAnotherValue` ends up alternating between indexes 0 and 1, so use index 2 if it would repeat the earlier action's value.
+    // The action's last random argument must differ from that of both earlier runs. `pickAnotherValue` tends to alternate between
+    // choices 0 and 1, so fall back to choice 2 if it returns an earlier one.
     const isRepeat = picks.length > 0 && picks.at(-1)!.index === earlier?.choices.made.at(-1)?.index;
     return { ...this.act(device, name), picks: isRepeat ? picks.with(-1, { index: 2 }) : picks };
   }
@@ -303,8 +304,9 @@ export class OpeningPlanner {
 }
 
 /**
- * Returns an earlier action's random arguments with the last one changed. That is usually the written value, and rewriting the same
- * value would hide a lost write. A sole argument may select the item instead, so it changes only in every other repetition.
+ * Returns an earlier action's random arguments with the last one changed. The last is usually the value to write, and writing the same
+ * value again would hide a lost write. If the action has only one argument, it may instead select the item to edit, so it is changed
+ * only when `repetition` is even.
  */
 function pickAnotherValue(choices: ArgumentPicker | undefined, repetition: number): RecordedChoice[] {
   if (!choices || choices.fresh.length > 0 || choices.made.length <= repetition % 2) return [];

@@ -64,8 +64,8 @@ export class ArgumentPicker {
   }
 
   /**
-   * Whether the item that an action originally picked has been deleted in this rerun. If no item at all matches the original list, and
-   * the list is no shorter, the rerun merely has different random ids.
+   * Called when a rerun cannot find the item that the action originally picked. Returns true if the item was probably deleted. If the
+   * list is no shorter and shares no item with the original list, the rerun merely has different random ids.
    */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
@@ -122,8 +122,9 @@ export class ArgumentPicker {
 }
 
 /**
- * For each `pick` call in an action's source, guesses whether its result is discarded, which makes it a precondition and not an argument. A wrong guess
- * affects only how the step is displayed. `pick([])` always throws, so it is not counted.
+ * Guesses, for each `pick()` call in an action's source, whether its result is discarded. Such a call only skips the action if a list
+ * is empty, so the report does not show it as an argument. A wrong guess affects only that display. `pick([])` always throws, so it is
+ * not counted.
  */
 const detectUnusedPickResults = (source: string): boolean[] =>
   Array.from(

@@ -76,8 +76,8 @@ export async function profileApplication(
   let persistsData = false;
   const { environment, restarts } = devices.application.definition;
   if (environment && restarts === undefined) {
-    // Assume that data is persisted until the probe finishes. If the probe's restart throws, the search then tests restarts too, and
-    // reports the exception.
+    // Assume that the application persists its data until `keepsDataInStorage` shows otherwise. If that function's restart throws, the
+    // assumption stays, so the main search tests restarts and reports the exception.
     persistsData = true;
     await play(async (execution) => {
       persistsData = await keepsDataInStorage(execution);

@@ -62,7 +62,10 @@ export class MessageRaceGenerator {
     return { event: "arrive", id, ...network.name(message), beside };
   }
 
-  /** Chooses at which `await` of a message handler the second message arrives. Counting timers and microtasks, not time, hits short awaits as often as long ones. */
+  /**
+   * Chooses at which `await` of a message handler a second message arrives. The position is counted in timers and microtasks instead
+   * of elapsed time, so that short waits are hit as often as long ones.
+   */
   private chooseOverlapPoint(): CallDuringDelivery {
     const { random } = this;
     const { application, time } = this.devices;

@@ -76,7 +76,10 @@ export function performStep(execution: ScheduleExecution, step: RecordedStep): b
   return step.event === "absence" ? performAbsence(execution, step) : execution.perform(step);
 }
 
-/** Maps a step to its category in the coverage statistics. The randomly drawn category can be wrong, because the generator may substitute these steps. */
+/**
+ * Maps an application's step to the event kind under which the coverage statistics count it. The kind in the random schedule is
+ * unreliable for these steps, because the generator may have substituted them for another.
+ */
 const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   action: KIND.operation,
   absence: KIND.cut,

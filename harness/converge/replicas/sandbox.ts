@@ -103,7 +103,10 @@ export class NetworkError extends Error {
 export const isNetworkError = (error: unknown): boolean =>
   error instanceof NetworkError || (error instanceof TypeError && error.cause instanceof NetworkError);
 
-/** The frame that both ends get when their connection breaks. RFC 6455 reserves the code for this. */
+/**
+ * The close frame that both ends of a WebSocket or stream receive when the connection breaks. RFC 6455 reserves code 1006 for an
+ * abnormal closure.
+ */
 export const ABNORMAL_CLOSE = { type: "close", code: 1006, reason: "" } as const satisfies Frame;
 
 /** The response of a load balancer that cannot reach the server. */

@@ -10,8 +10,8 @@ export interface TimelineLine extends RequestLine {
 }
 
 /**
- * Limits on the messages that a report shows from the failing sync: those that changed data, and those that failed to repair a
- * replica.
+ * The most messages that a report shows from the failing sync. This limit is for messages that changed data, and the next is for those
+ * to or from a diverged replica that did not repair it.
  */
 const MAX_CHANGES_SHOWN = 20;
 const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;

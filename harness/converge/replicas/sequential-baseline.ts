@@ -88,8 +88,8 @@ export class SequentialBaseline {
   }
 
   /**
-   * Chooses a rerun's delays between actions. Rerun 0 uses short ones, rerun 1 exceeds the original schedule's clock skew, and rerun 2
-   * copies its delays.
+   * Chooses the delays between actions for one rerun. Rerun 0 uses short delays, rerun 1 uses delays longer than the original
+   * schedule's clock skew, and rerun 2 copies the original delays. Later reruns mix short and long ones.
    */
   private vary(number: number): RerunTiming {
     const { records, execution } = this;
@@ -118,7 +118,8 @@ export class SequentialBaseline {
 export function beginControlRun(original: ScheduleExecution, rerun: number, startOffsetMs: number): ScheduleExecution {
   const { world } = original;
   const baseline = getBaselineWorld(world);
-  // The offset starts at bit 26, because the lower bits already encode the replica's index and restart count.
+  // Give each rerun its own random seed. The rerun's number goes into bits 26 and up, because the replica's index and restart count
+  // are later added to the lower bits.
   const randomSeed = world.randomSeed + 2 ** 26 * rerun;
   const startMs = world.startMs + startOffsetMs;
   baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);

@@ -100,7 +100,10 @@ export class SingleWriterCheck {
     this.state = !this.isEnabled || isUnknown ? "off" : "acting";
   }
 
-  /** Turns the check off when the correct view becomes unknown, for example after a debounced action or a restore from backup. */
+  /**
+   * Stops checking that syncs preserve the only writer's data. Call it when the correct view becomes unknown, for example after a
+   * debounced action or a restore from backup.
+   */
   disable(): void {
     this.state = "off";
   }
@@ -197,8 +200,9 @@ export class SingleWriterCheck {
   }
 
   /**
-   * Guesses whether a sync reverted a write. A change that introduces a new value is attributed to the server, which may add ids or timestamps. This misses a
-   * sync that always corrupts data in the same way, so the report states the assumption.
+   * Guesses whether a sync's change to the view reverted a write. A change that introduces a new value is accepted, because a server
+   * may add ids or timestamps. A sync that always corrupts data in the same way therefore goes undetected, and the report states this
+   * assumption.
    */
   private revertsWrite(view: unknown): boolean {
     const { expected, earlier } = this;

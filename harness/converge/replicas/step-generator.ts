@@ -57,12 +57,13 @@ const MESSAGES_PER_SYNC_CHOICES = [0, 0, 0, 1, 2, 3, DELIVER_ALL_MESSAGES, DELIV
 type ConcurrencyPattern = "free" | "sequential" | "pair";
 const CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "sequential", "pair"];
 /**
- * The kinds of schedule to draw from when async calls are raced. Unconstrained (`free`) ones are favoured, as their many actions best
- * hit a one-microtask window.
+ * The kinds of schedule to draw from when testing races between async calls. Fully random (`free`) schedules are favoured, because
+ * their many actions give the most chances to hit a race window that lasts only one microtask.
  */
 const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "free", "pair"];
 /**
- * The action counts from which a constrained schedule chooses: `sequential` if no actions are concurrent, `pair` if the last two are.
+ * The possible numbers of user actions in a schedule that limits concurrency, from which one is drawn. In a `sequential` schedule no
+ * actions are concurrent, and in a `pair` schedule only the last two are.
  */
 const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
 /** One schedule in N deliberately races two message handlers (see race.ts). N depends on the kind of schedule. */
@@ -256,7 +257,8 @@ export class StepGenerator {
       const rival = this.draw(devices.replicas.filter(({ index }) => index !== previous));
       return this.chooseAction(id, REGION_IDS[rival.index]!, random.below(4) === 0);
     }
-    // Decide whether the same replica also runs the next action. Setup actions before two concurrent ones stay on one replica, which saves syncs.
+    // Decide whether the previous action's replica also runs the next action. In a schedule that ends with two concurrent actions, all
+    // earlier actions run on one replica, so that no sync is needed between them.
     const staysWithWriter = this.shape === "pair" ? left > 2 : random.below(4) === 0;
     const writer = nextWriter ?? (staysWithWriter ? previous : drawn);
     const hasUnseenActions = history.listUnseenActions(writer).length > 0;

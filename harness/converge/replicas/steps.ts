@@ -95,7 +95,10 @@ export type CallDuringDelivery = z.infer<typeof callDuringDeliverySchema>;
 
 /** A limit on message deliveries that is high enough for a sync to run to completion. */
 export const DELIVER_ALL_MESSAGES = 64;
-/** Delays between two racing calls are encoded as one number. Values up to this count microtasks, the next means `setImmediate`, and each one after that adds 1 ms. */
+/**
+ * The delay between two racing calls is stored as one number. Up to this value, it is a count of microtasks. This value plus 1 means
+ * one `setImmediate`, and each further increment means 1 ms.
+ */
 export const MAX_MICROTASK_DELAY = 32;
 export const WAIT_DURATIONS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
 
@@ -143,7 +146,10 @@ function listSimplerStepVariants(
   return forms;
 }
 
-/** Replaces a step's two racing calls with consecutive steps, to test whether a failure needs the race. They keep the step's id, and so its random numbers. */
+/**
+ * Lists variants of a step in which its two racing calls run one after the other, so that the shrinker can test whether a failure
+ * needs the race. The new steps keep the original's id, and therefore its random numbers.
+ */
 export function listSequentialVariants(step: AppStep, regions: readonly string[]): AppStep[][] {
   if (!("beside" in step) || step.beside === undefined) return [];
   const { beside: second, ...alone } = step;

@@ -12,7 +12,10 @@ export class StreamedResponse implements Connection {
   private readonly atServer: BodyStream;
   private readonly send: (from: number, frame: Frame) => void;
 
-  /** @param send posts a frame from the device with this index to the other end */
+  /**
+   * @param send puts a frame on the simulated network, from the device with index `from` to the other end of this response's
+   * connection
+   */
   constructor(client: number, request: HttpRequest, atServer: BodyStream, send: (from: number, frame: Frame) => void) {
     this.client = client;
     this.streamOf = request;

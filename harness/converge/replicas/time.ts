@@ -52,8 +52,8 @@ export class ReplicaVirtualTime extends VirtualTime {
   }
 
   /**
-   * Like `setImmediate`, for Holdfast's own code on a device. It sets `hadTimers` only when it fires, so a cancelled callback does not
-   * mark the application as using timers.
+   * Like `setImmediate`, for Holdfast's own code on a simulated device. Unlike the application's timers, the callback marks the
+   * application as using timers (`hadTimers`) only if it actually fires.
    */
   afterMicrotasks(run: () => void): VirtualEvent {
     const event = super.at(this.nowNs, () => {

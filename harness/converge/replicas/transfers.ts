@@ -79,7 +79,10 @@ interface AutomergeHandle {
   update(change: (doc: object) => object): void;
 }
 
-/** Automerge documents are immutable, so a merge needs a handle through which it can replace the application's document. */
+/**
+ * Returns a handle through which a merge can replace the application's Automerge document, which is immutable. It is either the user's
+ * `DocHandle`, or a wrapper around the property that holds the document.
+ */
 function findAutomergeHandle(app: unknown, found: unknown): AutomergeHandle {
   if (typeof (found as AutomergeHandle | undefined)?.update === "function") return found as AutomergeHandle;
   const owner = app as Record<string, object>;

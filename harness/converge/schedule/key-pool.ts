@@ -123,8 +123,8 @@ export function makeWidePool(adapter: Fields, width: number, random: Random): Ke
 }
 
 /**
- * Whether the subset of keys with this number has only ordinary names, as one subset in four does. It then takes the first two keys
- * and elements of each field, because the edge-case names come later.
+ * Whether the key pool (the subset of keys that a schedule uses) with this number avoids edge-case key names. One pool in four does,
+ * by using only the first two keys and elements of each field, because the edge cases are declared last.
  */
 const isOrdinary = (number: number): boolean => number % 4 === 1;
 

@@ -20,8 +20,8 @@ export const HEAD = {
   /** Random bits that select the message encoding and delivery order of the final exchange. */
   finish: 1,
   /**
-   * The schedule runs the slow checks if this header field is divisible by `DEEP_EVERY`. Applications reuse the field (see
-   * `readOpeningNumber`).
+   * Samples the schedules that run the slow checks, such as the merge laws: those in which this header field is divisible by
+   * `DEEP_EVERY`. `defineReplicas` applications use the field differently (see `readOpeningNumber`).
    */
   deep: 2,
   /** The seed of the random numbers that replicas get from `context.random`. */
@@ -175,7 +175,7 @@ export class Generator {
     );
   }
 
-  /** The schedule with this index. The next call overwrites the array, so copy it to keep it. */
+  /** Generates the schedule with this index. The next call overwrites the returned array, so callers that keep it must copy it. */
   generate(index: number): Int32Array {
     const schedule = this.generateNarrow(index);
     const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
@@ -183,8 +183,8 @@ export class Generator {
       schedule[HEAD.deep] = ~openingNumber;
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
-    // `widenSome` must draw its random numbers last, so that the schedules it leaves alone stay identical to those of generator
-    // version 3.
+    // Call `widenSome` last, so that its random draws do not shift the others. Schedules that it leaves unchanged must stay identical
+    // to those of generator version 3, for stored seeds to reproduce.
     return this.rules.hasWideSchedules ? this.widenSome(schedule, index) : schedule;
   }
 
@@ -251,7 +251,8 @@ export class Generator {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
     if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
-    // Draw these random numbers last, so that the rest of the schedule stays identical to that of generator version 2.
+    // Decide on repeated operations last, so that these random draws do not shift the others. The rest of the schedule must stay
+    // identical to that of generator version 2, for stored seeds to reproduce.
     if (this.rules.repeatsOperations && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
   }

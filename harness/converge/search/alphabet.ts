@@ -43,7 +43,10 @@ export type AlphabetSize = "standard" | "full";
 
 const CLOCK_STEPS: readonly number[] = [1_000, -1_000, 120_000, -120_000].map((step) => CLOCK_STEPS_MS.indexOf(step));
 
-/** Selects the key subset for an exhaustive search: the smallest for `standard`, and the first of the largest for `full`. */
+/**
+ * Selects the subset of keys (key pool) that an exhaustive search uses: the smallest in `standard` mode, and the largest one without
+ * edge-case keys in `full` mode.
+ */
 export function poolOf(poolNumber: (number: number) => KeyPool, size: AlphabetSize): number {
   if (size === "standard") return 0;
   let best = 0;
@@ -99,8 +102,8 @@ export function listUnconditionalEvents(
 }
 
 /**
- * Returns the number by which a send event names this peer and asks for the message to be encoded and decoded. The peer is that
- * number modulo `peers`, and its high bits are the delivery mode.
+ * Encodes the argument byte of a send event that addresses `peer` and round-trips the message through the adapter's codec. The byte
+ * modulo `peers` selects the receiver, and its top three bits request the round trip.
  */
 function throughCodec(peer: number, peers: number): number {
   const first = THROUGH_CODEC << 5;

@@ -76,8 +76,8 @@ export function* shrinkAndDescribe(
       fields: runner.world.adapter.fields,
       hasServer: runner.world.hasServer,
       actions: application?.actions,
-      // For simulated devices, try only one final exchange order per region. They are slow, and the orders differ only in which device
-      // syncs first.
+      // Simulated devices are slow, so let the shrinker try only as many orders of the final sync as there are regions. The orders
+      // differ only in which device syncs first.
       finishOrders: application?.definition.environment && recording.regions,
       stillFails: (candidate) => runTask(stillFails(candidate)),
       isOver,
@@ -107,7 +107,10 @@ export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: bo
   });
 }
 
-/** Runs and describes a recorded schedule. If nothing fails, `oracle` of the result is "". */
+/**
+ * Replays a recorded schedule, and describes its steps for the report. The result's `oracle` is the name of the failed check, or "" if
+ * all checks pass.
+ */
 export function* describeRecording(runner: Runner, recording: Recording): Task<Counterexample> {
   const { steps, finish, random, deep } = recording;
   return yield* describe(runner, (each, hooks) => each.replay(recording, hooks), {
@@ -275,7 +278,7 @@ export function* describeHungSchedule(
 }
 
 /**
- * Runs a recorded schedule again. If nothing fails, `oracle` of the result is "".
+ * Replays a recorded schedule on an adapter. The result's `oracle` is the name of the failed check, or "" if all checks pass.
  * @throws StaleStep if the adapter lacks something that a step uses
  */
 export const replayRecording = (

@@ -389,7 +389,10 @@ export function isLeast(past: readonly PathEvent[], named: number): boolean {
   return true;
 }
 
-/** An event, in a form that does not depend on the order of independent events. */
+/**
+ * A schedule event that is identified by its region and its dependencies instead of its position, so that schedules can be compared
+ * regardless of the order of independent events.
+ */
 interface CanonicalEvent {
   readonly candidate: CandidateEvent;
   /** The index of the send event whose message this event uses, or -1 if it uses none. */

@@ -51,7 +51,7 @@ export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
   };
 }
 
-/** The failure with fewer events comes first, because there is less to shrink. */
+/** Sorts failing schedules by length, shortest first, because short ones are faster to shrink. */
 const byLength = (a: FoundFailure, b: FoundFailure): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
@@ -75,7 +75,9 @@ export function bestOfEachCause<Failure extends FoundFailure>(
   });
 }
 
-/** The order in the report: fewest steps first. Failures with the same steps as an earlier one come last. */
+/**
+ * Sorts counterexamples for the report, shortest first. Duplicates, which have the same check and steps as an earlier one, come last.
+ */
 export function bestFirst<Failure extends Pick<ConvergeFailure, "oracle" | "eventsAfter" | "index" | "steps">>(
   failures: readonly Failure[],
 ): Failure[] {

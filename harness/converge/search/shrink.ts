@@ -253,8 +253,8 @@ function freshValue(fields: readonly Field[], name: string, number: number) {
 }
 
 /**
- * Returns the recording with these steps if it still fails. Otherwise, or if the steps are unchanged, returns
- * `recording` itself.
+ * Tries one shrinking candidate, in which `steps` replace the recording's steps. Returns the candidate if it differs from `recording`
+ * and still fails, and otherwise `recording`.
  */
 function* tryReplacingSteps(recording: Recording, steps: RecordedStep[], attempts: Attempts): Task<Recording> {
   if (JSON.stringify(steps) === JSON.stringify(recording.steps)) return recording;
@@ -276,7 +276,7 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
   return current;
 }
 
-/** Simpler forms of a step, the simplest first. */
+/** Lists simpler variants of a step for the shrinker to try, simplest first. */
 function listSimplerSteps(recording: Recording, step: RecordedStep, actions: readonly string[]): RecordedStep[] {
   if ("id" in step) return simplifyAppStep(step, actions);
   const forms = simplerArguments(recording, step);

@@ -36,7 +36,7 @@ interface CampaignProgress {
   elapsedMs: number;
   schedules: number;
   schedulesPerSecond: number;
-  /** Schedules that failed so far. */
+  /** The number of schedules that have failed so far. */
   failed: number;
   found?: Counterexample | undefined;
 }
@@ -67,8 +67,8 @@ export interface CampaignReport {
 }
 
 /**
- * The target duration of a worker's batch of schedules. It dwarfs the 1 to 2 ms that a worker waits for its next batch when all cores
- * are busy.
+ * The target duration of a worker's batch of schedules. Requesting the next batch takes 1 to 2 ms when all cores are busy, which is
+ * negligible at this duration.
  */
 const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;

@@ -39,8 +39,8 @@ interface ReportOptions {
 
 const AFTER_SIGNAL_MS = 1_000;
 /**
- * For this long after the shrinking deadline, remaining failures are still described, unshrunk. The first failure of each cause is
- * described regardless of time.
+ * The extra time after the shrinking deadline in which the remaining failures are rerun to record their unshrunk steps for the report.
+ * The first failure of each cause is reported even after this time.
  */
 const DESCRIBING_MS = 500;
 /**

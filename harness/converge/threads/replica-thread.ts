@@ -40,8 +40,8 @@ export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 *
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 /**
- * After `stop`, a thread is terminated once it has used this much CPU time, or stalled this long. A thread that is only short of CPU
- * keeps running, because a replacement would have to reload the application before it could describe the failures.
+ * How long a worker thread may ignore a stop request before it is terminated, in CPU time or in time without progress. A thread that
+ * is merely starved of CPU survives, because a replacement would have to reload the application before it could describe the failures.
  */
 const STOP_GRACE_MS = 1_500;
 
@@ -268,7 +268,7 @@ export class ClosedPool extends Error {
 
 /** A pool of worker threads that have all loaded the same CRDT adapter. */
 export class ThreadPool {
-  /** Empty until the pool has started. */
+  /** The pool's worker threads. Empty until `start` creates them. */
   readonly threads: PooledThread[] = [];
   private readonly startThread: StartThread;
   private readonly prepare: (thread: ReplicaThread) => Promise<void>;

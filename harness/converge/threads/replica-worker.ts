@@ -273,8 +273,8 @@ export class ReplicaWorker {
   }
 
   /**
-   * Shrinking ends at `untilMs`, but the first `minRuns` attempts get extra time. Otherwise the size of a counterexample would depend on how
-   * busy the machine is.
+   * Returns the shrinker's stop condition. Shrinking ends at `untilMs`, but the first `minRuns` attempts get extra time, so that a
+   * counterexample's size does not depend on how busy the machine is.
    */
   private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
     let extraEndsMs: number | undefined;
@@ -552,8 +552,8 @@ export class ChunkRunner {
 
 export const DEEP_EVERY = { immutable: 16, mutable: 24 } as const;
 
-/** The region counts used without `--regions`. They vary, because some bugs appear only with two regions, and others only with five. */
 const DEFAULT_REGIONS = 3;
+/** The region counts to draw from without `--regions`. Some bugs appear only with two regions, and others only with five. */
 const VARIED_REGIONS: readonly number[] = [3, 3, 3, 3, 2, 2, 4, 5];
 export const MAX_REGIONS = Math.max(...VARIED_REGIONS);
 

@@ -1,4 +1,5 @@
-// How far a search of an application may exceed `--time`. One schedule, or one attempt to shrink it, can take seconds.
+// Limits how far the test of a `defineReplicas` application may overrun `--time`. Some overrun is unavoidable, because one schedule,
+// or one attempt to shrink it, can take seconds.
 import { formatDurationMs } from "../../core/config/units.ts";
 import type { PlanWithDefaults } from "../plan.ts";
 

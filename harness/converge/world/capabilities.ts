@@ -25,7 +25,7 @@ export class Capabilities {
   readonly buffered: boolean;
   /** True if the adapter declares `underGaps: "partial"`: a replica's value is unspecified while causal predecessors are missing. */
   readonly partial: boolean;
-  /** A message can arrive before its causal predecessors. */
+  /** True if a replica may receive an operation before the operations that it causally depends on. */
   readonly hasGaps: boolean;
 
   readonly survivesLoss: boolean;
@@ -34,7 +34,7 @@ export class Capabilities {
   readonly fifo: boolean;
   /** True if faults may make a replica forget received messages. False for FIFO or lossless networks, which would never redeliver them. */
   readonly forgivesGaps: boolean;
-  /** A region may be restored from an old backup. */
+  /** True if schedules may restore a replica from an old backup, which the CRDT must then recover from. */
   readonly restores: boolean;
 
   /** The server persists asynchronously, so it may lose a write that it has not acknowledged. */

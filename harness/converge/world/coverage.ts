@@ -73,7 +73,7 @@ export class Coverage {
   readonly events = new Float64Array(EVENT_KINDS.length);
   skipped = 0;
   readonly sometimes = new Float64Array(SITUATION_KEYS.length);
-  /** One bit for each kind of operation that a replica accepted. */
+  /** A bit mask of the operation kinds that a replica has accepted at least once. */
   accepted = 0;
   /** How many operations of each kind were refused. */
   readonly refused = new Float64Array(OPERATION_KINDS.length);

@@ -81,7 +81,10 @@ function chooseRegion({ action, regions }: World, a: number): boolean {
   return true;
 }
 
-/** A send event round-trips its message through the adapter's codec if the top three bits of its second argument byte equal this value. */
+/**
+ * A marker in the top three bits of a send event's argument byte `b`. It requests that the message be encoded and decoded with the
+ * adapter's codec, to test serialization.
+ */
 export const THROUGH_CODEC = 7;
 
 /**
@@ -318,7 +321,10 @@ function setLink(world: World, state: 0 | 1): boolean {
   return true;
 }
 
-/** A clock event whose random byte is at least this jumps to a wrong date, weeks or years away. That is one clock event in 32. */
+/**
+ * The threshold for a clock event's random byte, from which on the clock jumps to a wrong date, weeks or years away. One clock event
+ * in 32 reaches it.
+ */
 const WRONG_DATE = 248;
 
 /** Decodes a clock jump: the random integer `a` selects the region, and `b` the size of the jump. */

@@ -20,9 +20,9 @@ import { assertSynchronous } from "./replica.ts";
 import { MAX_LATE_ROUNDS, maxPaginatedRounds, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
- * A schedule runs a second round of the final exchange if its random `finishBits` are below this value. That round must change
- * nothing. It runs in one in 16 random schedules, in all exhaustive ones, and in all that run the slow checks. It is sampled because
- * it takes a fifth of the time, and rarely finds a bug.
+ * Selects the schedules that sync a second time at the end, to check that a repeated sync changes nothing: those whose random
+ * `finishBits` are below this value. That is one in 16 random schedules, and all exhaustive ones. Schedules with the slow checks
+ * always sync twice. The check is sampled because it takes a fifth of the time, and rarely finds a bug.
  */
 const SECOND_ROUND_BELOW = 2 ** 12;
 
@@ -78,7 +78,10 @@ function* checkFinalState(world: World): Task<boolean> {
   return world.failure === undefined && judgeResult(world);
 }
 
-/** Handles a repeated sync that still changed a replica. That is a failure only if the changes never stop, or end in a wrong value. */
+/**
+ * Called if a second sync at the end of a schedule still changed a replica. Keeps syncing, and fails only if the changes never stop or
+ * end in a wrong value. Returns false on a failure.
+ */
 function* judgeChangesWhenIdle(world: World): Task<boolean> {
   if (!(yield* checkFinalState(world))) return false;
   snapshotReplicas(world);
@@ -189,7 +192,10 @@ function judgeChanges(world: World): boolean {
   return judgeEnd(world, "after the second round");
 }
 
-/** Checks that keyed fields show only keys that the schedule uses. One region is enough, because the others were compared with it. */
+/**
+ * Checks that no keyed field contains a key that the schedule never used. Only the first replica is inspected, because all replicas
+ * are already known to agree.
+ */
 function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
   for (const { name, groups } of world.pool.fields) {

@@ -46,7 +46,7 @@ export class BrokenThread extends Error {
   /** True if the thread was terminated for ignoring a `stop` request. The schedule then does not count as failed. */
   readonly wasStopped: boolean;
 
-  /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */
+  /** @param reason how the step or thread failed, phrased without a subject, such as `did not return within 5000 ms` */
   constructor(reason: string, { index, event, schedule }: ThreadPosition, wasStopped = false) {
     super(reason);
     this.name = "BrokenThread";

@@ -82,7 +82,10 @@ export class Mailbox {
     return message;
   }
 
-  /** Doubles the capacity. How many messages the final exchange needs is not known in advance. */
+  /**
+   * Doubles the size of all per-message arrays. They must be able to grow, because the final sync sends an unpredictable number of
+   * messages.
+   */
   private grow(): void {
     for (const [name, column] of Object.entries(this)) {
       if (!(column instanceof Int32Array || column instanceof Float64Array)) continue;

@@ -268,7 +268,8 @@ function replacedBy(
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
   const isPlaced = (each: number) => same(world.operationLog.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
-  // The item is visible on this replica, so its insert must be among the operations whose delivery was uncertain.
+  // The replica shows the item, but no operation that it certainly received put it there. So look among the operations that it may
+  // have received.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
   const { field } = cell.group;
   if (field.type !== "list" || field.moves || placed.length < 2) return placed;

@@ -179,7 +179,7 @@ export class ReferenceModel {
     }
   }
 
-  /** Notes that the operation removes the effect of `other`. */
+  /** Records that `operation` supersedes `other`, by overwriting or removing what `other` wrote. */
   noteDominates(operation: number, other: number): void {
     this.dominates[operation * this.words + (other >>> 5)]! |= 1 << (other & 31);
   }
@@ -280,7 +280,7 @@ export class ReferenceModel {
     return true;
   }
 
-  /** Whether all regions know the same operations. */
+  /** Whether all regions have applied exactly the same set of operations. */
   isKnownAlike(): boolean {
     const { words, known, regions } = this;
     for (let at = words; at < regions * words; at++) if (known[at] !== known[at - words]) return false;
@@ -366,7 +366,10 @@ export class ReferenceModel {
     return { known: of(known), received: of(pending ? received : known), possible: of(possible) };
   }
 
-  /** Resets the region to a snapshot. Returns whether it has forgotten a known operation. */
+  /**
+   * Resets a region's operations to a snapshot from `knowledgeOf`. Returns true if the region thereby loses an operation that it had
+   * applied.
+   */
   restore(region: number, { known, received, possible }: Knowledge): boolean {
     const { words } = this;
     const forgot = !this.coveredBy(known, region);
@@ -483,7 +486,9 @@ export class ReferenceModel {
     return ((this.known[at]! | this.received[at]! | this.possible[at]!) & (1 << (operation & 31))) !== 0;
   }
 
-  /** Whether the region may have an operation on this cell that satisfies `isTrue`. */
+  /**
+   * Whether the region may have received an operation that satisfies `isTrue` on `cell` (a register, counter, list or set element).
+   */
   mayKnow(region: number, cell: number, isTrue: (operation: number) => boolean): boolean {
     for (let operation = 0; operation < this.count; operation++) {
       if (this.mayHave(region, operation) && this.cell[operation] === cell && isTrue(operation)) return true;
@@ -614,7 +619,7 @@ export interface Knowledge {
   readonly possible: readonly number[];
 }
 
-/** Remembers the order of list items. Two items must never change their order. */
+/** Records the relative order in which replicas have shown list items, to detect two items that swap places. */
 export class ListOrder {
   private words = 1;
   /** For each inserted list item, a bit set of the items that any replica has shown before it. */

@@ -72,7 +72,10 @@ class Context implements ReplicaContext {
     this.randomNumbers = undefined;
   }
 
-  /** An arrow function, because users may destructure the context. */
+  /**
+   * Returns the replica's next seeded random number. It is an arrow function, so that it still works if the user destructures the
+   * context.
+   */
   readonly random = (): number => {
     this.randomNumbers ??= new Random().seed(this.environment.randomSeed, this.stream);
     return this.randomNumbers.fraction();
@@ -153,7 +156,10 @@ export class Region {
   judgedAt = -1;
   /** The expected undo stack: the changes made by this replica's own operations, newest last. */
   undoable: UndoableChange[] = [];
-  /** Whether this replica has attempted an undo. It may reject the first one, because some libraries start tracking changes only then. */
+  /**
+   * Whether this replica has attempted an undo. Rejecting the first attempt is allowed, because some libraries only start to track
+   * changes on that call.
+   */
   hasUndone = false;
   /** Each field's value and reference model change counter at its last check, so that unchanged fields can be skipped. */
   readonly shownFields: unknown[];

@@ -30,7 +30,9 @@ export class PeerVersions {
   readonly version: unknown[];
   readonly sequence: Int32Array;
   readonly known: Int32Array;
-  /** Whether messages carry their sender's version. The final exchange often does not need it. */
+  /**
+   * Whether each message records its sender's `version()`. It is turned off in those rounds of the final sync that need no versions.
+   */
   areSent = true;
 
   constructor(regions: number, maxWords: number) {
@@ -148,7 +150,7 @@ export class FinalExchange {
   hooks: FinalExchangeHooks | undefined;
   /** True in the last rounds, once the clients have resent everything that their server lacked. */
   isServerComplete = false;
-  /** True if the exchange needed more than its usual number of rounds. */
+  /** True if the sync at the end of the schedule needed more than its usual number of rounds. */
   wasProlonged = false;
   /** Each replica's value and state before the second sync round, to check that this round changes nothing. */
   readonly valuesBefore: unknown[];

@@ -160,9 +160,9 @@ export function judgeRestoredPosition(world: World, region: Region, erase: Undoa
 }
 
 /**
- * Whether an undo wrongly removes another replica's write. Values alone do not show this, because two replicas can write the same
- * value. After the undo, a register must show a write that no other replica has replaced. A set must keep each element that another
- * replica has added.
+ * Whether an undo wrongly removes another replica's write. This check uses the operation history, because two replicas can write the
+ * same value. After the undo, a register must show a write that no other replica has overwritten, and an add-wins set must keep each
+ * element that another replica has added.
  */
 function removesForeignWrite(world: World, region: Region, { group, gone, came }: UndoableChange): boolean {
   const { truth } = world;

@@ -33,7 +33,10 @@ export interface WorldOptions {
   generator?: number | undefined;
 }
 
-/** The rounds of the final exchange with a server: clients learn what the server lacks, send it again, and get the complete state. */
+/**
+ * The number of sync rounds that end a schedule with a server: in the first, clients learn what the server lacks, in the second they
+ * resend it, and in the third they receive the complete state.
+ */
 export const SERVER_ROUNDS = 3;
 /** The maximum number of final exchange rounds in which a server that persists asynchronously must flush and distribute all writes. */
 export const MAX_LATE_ROUNDS = 20;
@@ -48,8 +51,8 @@ export interface ScheduleSetup {
   /** The seed of the random numbers that replicas get from `context.random`. */
   randomSeed: number;
   /**
-   * The random generator of a schedule that uses all declared keys and arguments. An event's own 8-bit integers are too small for
-   * those choices.
+   * An extra random number generator, set only for "wide" schedules, which draw from all declared keys and arguments. The 8-bit
+   * integers stored in each event are too small to select among so many.
    */
   wide?: Random | undefined;
   /** The initial time of every region's wall clock. */
@@ -190,8 +193,8 @@ export class World implements ScheduleEnvironment {
   }
 
   /**
-   * Picks an index below `count` from an event's random bits. Those few bits cannot reach high indexes, so some schedules use the
-   * `wide` generator instead.
+   * Picks an index below `count`, from an event's random `bits`. Those few bits cannot reach high indexes, so schedules that must
+   * cover all keys and list positions use a separate random number generator (`wide`).
    */
   choose(bits: number, count: number): number {
     return this.wide === undefined ? bits % count : this.wide.below(count);
