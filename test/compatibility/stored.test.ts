@@ -205,7 +205,7 @@ describe.each(releases)("files stored by release %s", (release) => {
     expect(ofLocks, messages.join("\n")).toHaveLength(stored("defect.test.mjs").length);
   });
 
-  test.runIf(release === "acc76cc")("a CRDT adapter that uses context.world still works", async () => {
+  test.runIf(release === "acc76cc")("a CRDT adapter that keeps state in the object context.world still runs in harness converge", async () => {
     const adapter = `import inner from "./init/my-crdt.ts";
       const { create, ...rest } = inner.createAdapter();
       export const createAdapter = () => ({ ...rest, create: (context) => context.world.set("leader", 0) && create(context) });`;

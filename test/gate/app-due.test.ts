@@ -13,7 +13,7 @@ describe("cron jobs in virtual time (harness app --virtual --due)", { timeout: 3
     expect(result.counterexample.steps[0]).toMatch(/sent SET .* was killed before the reply/);
   });
 
-  test("a cron job with one lock key per run passes --guarantee at-most-once, and its missed runs are listed without failing the test", async () => {
+  test("with one lock key per scheduled run, a cron job passes --guarantee at-most-once, and missed runs are reported as 'not guaranteed'", async () => {
     const { exitCode, held, result } = await project().app(
       ...nightly,
       "--guarantee",

@@ -15,7 +15,7 @@ const BEHIND_A_LOCK = {
 };
 
 // Which races the independent check observes depends on timing, but Holdfast must fail every service in which it observes one.
-test("among generated services, Holdfast fails exactly those with a race condition, and misses none that an independent concurrency test catches", async () => {
+test("harness app fails exactly those randomly generated services that have a race condition, including all that an independent test catches", async () => {
   const answers = await judgeServices([...drawRecipes(10, 1), BEHIND_A_LOCK]);
   expect(answers.filter(isMissed)).toEqual([]);
   expect(answers.filter(({ verdict }) => verdict === "FAILED").map(({ recipe }) => recipe.name)).toEqual([

@@ -5,7 +5,7 @@ import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts"
 import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
-test("a lock run's failure scenarios respect --concurrency, and a late release counts as tested only if another worker took over the lock", async () => {
+test("harness lock applies --concurrency to its fault scenarios, and counts a late release as tested only if another worker held the lock by then", async () => {
   const { folder } = await runLock([
     "--virtual",
     "--seed",
@@ -46,7 +46,7 @@ test("a lock run's failure scenarios respect --concurrency, and a late release c
   expect(isUntested("lock.js", withoutRival)).toEqual([false]);
 });
 
-test("the short-lease scenario passes both a lock that refuses an acquire in its key's last millisecond and a lock that never expires", async () => {
+test("the scenario in which locks expire mid-job (short-lease) raises no false alarm for the correct locks set-nx-fenced and mutex-server", async () => {
   const args =
     "matrix --virtual --lock set-nx-fenced --lock mutex-server --scenario short-lease --seed 2569473789 --json";
   const { cells } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);

@@ -29,7 +29,7 @@ test.each([
   ["RACE=requeue", "start-worker", /twice/, /LREM running.*another worker started before the command/],
   ["RACE=lateData", "start-worker", /had no effect/, /SET data.*another worker started before the command/],
 ])(
-  "the queue race %s is found and replayed without a fault, using only the normal event %s, and its fix passes",
+  "the search finds the queue race %s without a fault, by timing the ordinary event %s, and passes the fixed worker",
   async (race, event, harm, step) => {
     const folder = project();
     const { result, stderr } = await searchQueue(folder, race);
@@ -71,7 +71,7 @@ test.each([
   ["takeOver", "mutual exclusion", [/SET, and the holder released/, /PTTL after .*, and another worker asked/], /NX/],
   ["wakeUp", "progress", [/SET, and the holder released/], /even if no release notification arrives/],
 ])(
-  "the lock race %s at a hand-over violates %s without any fault, and passes once it follows the advice",
+  "the race %s between one worker's release and another's acquire violates %s without a fault, and the advised fix passes",
   async (race, property, steps, advice) => {
     const { defects, properties, findings } = await searchLock("races-at-hand-over.mjs", `{ race: "${race}" }`);
     expect(defects[0].steps).toEqual(steps.map((step) => expect.stringMatching(step)));

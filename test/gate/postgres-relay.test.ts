@@ -223,7 +223,7 @@ test.each(["ci_user", `it's "odd"`])(
   },
 );
 
-test("a PostgreSQL connection moved to another database keeps its settings and prepared statements, and first finishes its transaction", async () => {
+test("the PostgreSQL relay moves a connection to another database only after its transaction, and keeps its settings and prepared statements", async () => {
   const sessions = new MovableSessions();
   let database = "app";
   const logins = { resolve: () => ({ user: "postgres", database }) };

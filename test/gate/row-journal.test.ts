@@ -96,7 +96,7 @@ test.each([
     2,
   ],
   ["empty all schemas", `${EMPTY_ALL_SCHEMAS}; FILL`, 2],
-])("database checkpoints restore correctly across test fixtures that %s", async (_, fixture, rows) => {
+])("restoring a PostgreSQL checkpoint gives the right rows even if the user's test fixtures %s", async (_, fixture, rows) => {
   const data = await openData(`${SHELF}; ${fill(0, rows)}`);
   const checkpoints = [await data.makeCheckpoint()];
   for (const jars of [1, 2]) {

@@ -79,7 +79,7 @@ test("a race inside an autocommit SQL statement is found by pausing before its c
   expect((await play("card", ...VIRTUAL, ...NO_FAULTS, ...FIXED)).exitCode).toBe(0);
 });
 
-test("two routes that share code with a race condition give one finding, and a copy of that code gives a second, although all use one query helper", async () => {
+test("a race in code that two routes share is one finding, and a copy of that code is a second, even if all use the same query helper", async () => {
   const { counterexample, further = [], said } = await makeLibrary().play("fines", ...VIRTUAL, ...NO_FAULTS);
   expect(counterexample?.message ?? said).toContain("at 90071992547409931 instead of 90071992547409932");
   expect(

@@ -33,7 +33,7 @@ test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', 
   expect(text).toContain("SMTP has no idempotency key");
 });
 
-test("a finding marks the line of the TypeScript source if a loader compiles it in memory", async () => {
+test("a finding points to the original TypeScript line even if the worker's loader compiles the file in memory", async () => {
   const options = ["--bullmq", "mail", "--only-faults", "provider-error", ...QUICK];
   const { text } = await runWorkerTest(options, "node typescript-loader.cjs typed-mailer.ts");
   expect(text).toContain("503 once typed-mailer.ts:9 ");

@@ -46,7 +46,7 @@ describe("a real performance change between two compared configurations", () => 
   // Of the t-test on 0.955 as many pairs: the efficiency of the signed-rank test for normal noise is 3 / pi (Lehmann,
   // Nonparametrics, 1975). 2.093 is the 97.5 % point of t with 19 degrees of freedom.
   it.each([0.4, 0.7, 1])(
-    "of %f standard deviations is detected in 20 pairs of rounds as often as statistical theory predicts",
+    "of %f standard deviations is detected in 20 pairs of benchmark rounds as often as statistical theory predicts",
     (deviations) => {
       const noise = 0.05;
       const change = Math.expm1(deviations * Math.SQRT2 * noise);

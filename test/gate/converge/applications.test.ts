@@ -88,7 +88,7 @@ test.each([
   },
 );
 
-test("a run of one convergence schedule may pass without calling every action, but is UNKNOWN if no action changes the data", async () => {
+test("a convergence search of a single schedule passes even if it skips an action, but is UNKNOWN if no action changes the data", async () => {
   const plan = { index: 1, schedules: undefined };
   expect(await search("apps/odd", { kind: "never" }, plan)).toMatchObject({
     status: "passed",

@@ -105,7 +105,7 @@ test("simulated devices do not share lodash's module state", async () => {
 
 test.each([
   [
-    "says so if a package's shared state causes the failure",
+    "warns if a package's shared state is the cause",
     "",
     "owners.get() === app",
     "passed",
@@ -120,7 +120,7 @@ test.each([
     [/packages \(owners\), which may cause/],
   ],
 ])(
-  "the result of a failing defineReplicas app without the environment option %s",
+  "when a sync app fails while its replicas share npm module instances, the result %s",
   async (_, onLoad, check, outcome, warnings) => {
     const run = await searchFiles({
       "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,

@@ -25,7 +25,7 @@ test.each([{ policy: "newest" }, { policy: "random" }, { policy: "server" }, { p
 );
 
 test.each([0, 6_000, 600_000])(
-  "the third schedule of a convergence search finds a newer write that loses because of clock skew (app's idle timer: %i ms)",
+  "the convergence search needs only three schedules to find a newer write that loses because of clock skew (app's idle timer: %i ms)",
   async (idleMs) => {
     const { causes } = await search("apps/one-note", { policy: "clock", isNumber: true, idleMs }, { index: 2 });
     expect(causes).toMatchObject([{ oracle: "CALM-RUN", needs: ["clock", "edit()"] }]);

@@ -24,7 +24,7 @@ test("a local edit that disappears during sync and later returns is reported as 
   expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", about: "a temporary revert", needs: ["tag()"] }]);
 });
 
-test("a permanently lost edit is still reported when sync also reverts edits temporarily in every schedule", async () => {
+test("the convergence search still reports a permanently lost edit if the app also reverts edits temporarily during every sync", async () => {
   const { causes } = await searchReplacingClient("app.tags = await post(app.outbox.shift());");
   expect(causes).toContainEqual(expect.objectContaining({ about: undefined, needs: ["loss", "tag()"] }));
 });
@@ -38,7 +38,7 @@ test.each([
   ["server", "Object.assign(app, await post(app));", "server: () => () => Response.json({ at: undefined })"],
   ["reader", "await post(app);", SERVER],
 ])(
-  "a divergence finding says that a missing value never got past the %s, and shows one sync that failed to fetch it",
+  "when replicas diverge, the finding says that the missing value got no further than the %s, and shows one sync that did not deliver it",
   async (stuckAt, sync, server) => {
     const text = defineTags(
       `environment: "node", ${server}, async sync(app) { ${sync} }`,

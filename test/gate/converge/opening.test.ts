@@ -4,7 +4,7 @@ import { search } from "../../fixtures/converge/search-fixture.ts";
 
 const DAY_MS = 86_400_000;
 
-test("the convergence search soon drops the last request of a long sync, and its report merges requests that changed nothing into one step", async () => {
+test("the convergence search finds a bug that loses data if a long sync's last request is dropped, and shows the earlier requests as one step", async () => {
   const { causes } = await search("apps/long-sync", { before: 12 }, { index: 32 });
   const [{ steps, differences }] = causes;
   const texts = steps.map(({ text }) => text);
@@ -54,7 +54,7 @@ test.each([
   [{ observes: true }, "passed", undefined],
   [{ observes: true, keepsIdInModule: true }, "failed", "passed"],
 ])(
-  "a failing sync app is rerun with separate module instances per replica, to see if shared state is the cause (%o: status %s, rerun %s)",
+  "the convergence search reruns an app with separate modules per replica if shared modules may affect its verdict (%o: verdict %s, rerun %s)",
   async (options, status, control) => {
     const run = await search("apps/module-clock", options, { schedules: 8 });
     expect([run.status, run.crdt.withSeparateModules]).toEqual([status, control]);

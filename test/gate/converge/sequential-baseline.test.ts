@@ -33,7 +33,7 @@ test("a write that loses to a causally earlier write fails, and replays until th
   expect((await runReplay(refOf("apps/shop"), stored)).oracle).toBe("");
 });
 
-test("with version 4 of the schedule generator, a sync that alters the only writer's data is still reported as SYNC-CHANGED", async () => {
+test("a sync that alters the only writer's data fails the SYNC-CHANGED check when the older version 4 of the schedule generator is used", async () => {
   expect((await search("apps/home", {}, { generator: 4 })).causes[0].oracle).toBe("SYNC-CHANGED");
 });
 
@@ -92,7 +92,7 @@ test.each([
   expect(crdt.failures).toContainEqual(expect.objectContaining({ oracle, needs: ["book()", ...faults] }));
 });
 
-test("data lost by restoring the server from a backup is noted in the verdict, and does not fail checkAtRest", async () => {
+test("a sync app that loses data when its server is restored from a backup passes its checkAtRest check, and the verdict mentions the loss", async () => {
   const run = await search(
     "apps/ledger",
     { client: "online", restores: true, checks: true },
@@ -102,7 +102,7 @@ test("data lost by restoring the server from a backup is noted in the verdict, a
   expect(convergeHeadline(run)).toContain("but restoring the server from a backup loses data");
 });
 
-test("a sync app's counterexample shows JSON strings as data, and omits random choices that only decide whether an action runs", async () => {
+test("a sync app's counterexample shows JSON strings as parsed data, and omits the random choices that only decide whether an action runs", async () => {
   const [{ steps }] = (await search("apps/ledger", { bug: "drops all" })).causes;
   expect(steps.map(({ text }) => text)).toContain('cai: book("v1")');
   expect(steps.map(({ content }) => content).join()).toMatch(/book\(JSON {key: "[\w-]+", text: "v1"}\)/);

@@ -33,7 +33,7 @@ test.each([{ lifeMs: 30 * DAY_MS }, { retentionMs: DAY_MS, maxOfflineMs: DAY_MS 
 );
 
 test.each(["clock drift", "no"])(
-  "a sync message rejected with '%s' is not retried by default, and the finding suggests retriesRejected",
+  "if a sync app rejects a message with '%s', the search does not resend it, and the finding suggests the retriesRejected option",
   async (text) => {
     const { causes } = await search("apps/guarded", { text }, PLAN);
     expect(causes.map(({ oracle }) => oracle)).toEqual(["DIVERGED"]);
@@ -41,7 +41,7 @@ test.each(["clock drift", "no"])(
   },
 );
 
-test("an app that rejects clock drift passes with retriesRejected, and the result lists its assumptions", async () => {
+test("a sync app that rejects messages with clock drift passes if it declares retriesRejected, and the result lists the search's assumptions", async () => {
   const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true }, PLAN);
   expect(run).toMatchObject({ causes: [], status: "passed" });
   expect(run.assumptions.map(({ name }) => name)).toEqual([
@@ -57,7 +57,7 @@ test("an exception whose message mentions clock drift is still a crash if clock 
   expect(Object.keys(crdt.failed)).toEqual(["CRASH"]);
 });
 
-test("with version 6 of the schedule generator, an app that throws on clock drift still passes, and no device goes offline for long", async () => {
+test("with the older schedule generator version 6, a sync app that throws on clock drift still passes, and no device goes offline for long", async () => {
   const { status, crdt } = await search("apps/guarded", { text: "clock drift" }, { ...PLAN, generator: 6 });
   expect(status).toBe("passed");
   expect(crdt.evidence).toHaveProperty("exceptions taken for a drift guard");

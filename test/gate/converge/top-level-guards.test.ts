@@ -124,7 +124,7 @@ const computeAdapter = (head: string, exported = "make()") => `${head}
   const make = () => ({ createAdapter: () => ({ name: "likes", fields, load, create: load }) });
   export default ${exported};`;
 
-test("an adapter with computed exports has real I/O in a search, a replay and a generated test", async () => {
+test("a CRDT adapter that builds its default export at run time may use the real network and disk in a search, a replay and a generated test", async () => {
   const { cwd, node, harness } = await createProject({
     "replicas.mjs": computeAdapter(`${WRITE} import net from "node:net"; net.connect(PORT, "127.0.0.1").unref();
       await ${PUT}.catch(() => {});`),
@@ -151,7 +151,7 @@ test.each([
     fs.writeFileSync("new.json", ""); execFileSync("cat", ["new.json"], { stdio: "ignore" });`,
   ],
 ])(
-  "an adapter with computed exports that %s is told to use defineCrdt, which works",
+  "a CRDT adapter that builds its default export at run time and %s is rejected with advice to use defineCrdt, and then runs",
   async (_, head) => {
     const { harness } = await createProject({
       "replicas.mjs": computeAdapter(head),

@@ -22,7 +22,7 @@ describe("automerge 3.5", () => {
   it.each([
     ["a number", 1, 2, 1],
     ["a text", "a", "c", "ca"],
-  ])("shows a stale value when a deletion uncovers a concurrent one: %s", (_, first, second, stale) => {
+  ])("shows a stale value after merging a key's deletion with a concurrent write to that key (the value is %s)", (_, first, second, stale) => {
     const a = set(set(replica("01"), "other", 0), "key", first);
     const b = remove(automerge.merge(replica("02"), a), "key");
     const c = automerge.merge(set(replica("03"), "key", second), b);

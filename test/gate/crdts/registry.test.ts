@@ -29,7 +29,7 @@ describe.each(crdtRegistry.filter(({ family }) => family !== "broken").map(({ na
       expect(adapter.name).toBe(name);
     });
 
-    it("declares the same write coordination (writesWaitFor) as its registry entry", async () => {
+    it("declares in writesWaitFor what its writes must wait for, and this matches its registry entry", async () => {
       const { cost = "none" } = crdtRegistry.find((entry) => entry.name === name) ?? {};
       expect((await loadAdapter(name)).writesWaitFor ?? "none").toBe(cost);
     });

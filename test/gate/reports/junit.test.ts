@@ -14,7 +14,7 @@ describe("JUnit of a lock run", () => {
     expect(xml).toContain('tests="3" failures="0" errors="0" skipped="0"');
   });
 
-  it("a lock run's JUnit report never lets a run without a verdict pass", () => {
+  it("a lock run's JUnit report contains an error if the run is UNKNOWN or was interrupted", () => {
     expect(reported("junit", lockResult({ status: "unknown" }))).toContain('<error type="unknown"');
     expect(reported("junit", lockResult({ status: "interrupted" }))).toContain('<error type="interrupted"');
   });

@@ -232,64 +232,64 @@ describe("in a simulated Node process", () => {
   });
 
   test.each([
-    ["ends when it has nothing to wait for", "setTimeout(() => setImmediate(() => {}), 100)", "", [{ code: 0 }]],
+    ["exits with 0 when its event loop is empty", "setTimeout(() => setImmediate(() => {}), 100)", "", [{ code: 0 }]],
     [
-      "handles SIGTERM, and is started again",
+      "can handle SIGTERM, and is restarted after it exits",
       'process.on("SIGTERM", () => process.exit(0)); setInterval(() => {}, 99)',
       "kill()",
       [{ code: 0 }],
       2,
     ],
-    ["aborts alone", 'process.once("message", () => process.abort())', "send(1)", [{ signal: "SIGABRT" }], 2],
+    ["that calls process.abort() ends only its own process", 'process.once("message", () => process.abort())', "send(1)", [{ signal: "SIGABRT" }], 2],
     [
-      "has ended even if it catches its exit and aborts, as NestJS does",
+      "stays exited even if it catches the exception from process.exit() and aborts, as NestJS does",
       'process.once("message", () => { try { process.exit(0); } catch { process.abort(); } })',
       "send(1)",
       [{ code: 0 }],
     ],
     ["dies of a signal without a handler", "setInterval(() => {}, 99)", 'kill("SIGINT")', [{ signal: "SIGINT" }], 2],
     [
-      "survives with a handler for rejections",
+      "survives an unhandled rejection if it has a handler for that",
       'process.on("unhandledRejection", () => {}); Promise.reject(1); setInterval(() => {}, 99)',
       "",
       [],
     ],
     [
-      "exits with the code that it has just set",
+      "uses process.exitCode if it calls process.exit() without an argument",
       'process.once("message", (code) => { process.exitCode = code; process.exit(); })',
       "kill('SIGCONT'); one.send(3)",
       [{ code: 3 }],
       2,
     ],
     [
-      "takes the code of an exit listener",
+      "exits with the code that its exit listener sets",
       'process.once("message", (code) => process.on("exit", () => { process.exitCode = code; }))',
       "kill('SIGCONT'); one.send(3)",
       [{ code: 3 }],
       2,
     ],
     [
-      "prefers the argument of exit",
+      "exits with the argument of process.exit() rather than with process.exitCode",
       'process.once("message", (code) => { process.exitCode = 4; process.exit(code); })',
       "kill('SIGCONT'); one.send(3)",
       [{ code: 3 }],
       2,
     ],
     [
-      "ends with 13 in a top-level await",
+      "exits with 13 if a top-level await never settles",
       'process.once("message", () => {}); await new Promise(() => {})',
       "kill('SIGCONT'); one.send(3)",
       [{ code: 13 }],
       2,
     ],
     [
-      "ends with its exit code",
+      "exits with process.exitCode when its event loop is empty",
       'process.once("message", (code) => { process.exitCode = code; })',
       "kill('SIGCONT'); one.send(3)",
       [{ code: 3 }],
       2,
     ],
-  ])("the program %s", async (_, code, act, exits, starts = 1) => {
+  ])("a program %s", async (_, code, act, exits, starts = 1) => {
     const body = `const [one] = group.processes; await sim.run("50ms"); ${act && `one.${act}`}; await sim.run("2s"); console.log(JSON.stringify(sim.exits));`;
     const lines = await printedBy("a.mjs", `console.log("start"); ${code}`, { body });
     expect(JSON.parse(lines.pop())).toMatchObject(exits);
@@ -474,10 +474,10 @@ describe("HTTP requests to simulated processes that are still starting", () => {
   };
 
   test.each([
-    ["go to the processes in turn", 10, {}, "a-1,a-2,a-3"],
-    ["pass over a process that is much slower", 5_000, {}, "a-1,a-1,a-1"],
+    ["are distributed round-robin among the processes", 10, {}, "a-1,a-2,a-3"],
+    ["skip a process that starts much more slowly than the others", 5_000, {}, "a-1,a-1,a-1"],
     [
-      "go to the first that listens, for a stored schedule that did not wait",
+      "all go to the first process that listens, if a stored schedule was recorded without waiting for the others",
       10,
       { skipsStarting: true },
       "a-1,a-1,a-1",
@@ -588,7 +588,7 @@ test.each([
   ["", true],
   ["sim.output.length;", false],
 ])(
-  "process output is marked unread unless the simulation accesses it (code `%s`, unread: %s)",
+  "the timeline marks a process's output as unread unless the simulation reads sim.output (simulation code `%s`, unread: %s)",
   async (look, isUnread) => {
     const { timeline } = await run(`sim.spawn("./a.cjs"); await sim.run("1s"); ${look}`, { "a.cjs": "console.log(1)" });
     expect(timeline.entries.find(({ kind }) => kind === "output").isUnread).toBe(isUnread);
@@ -724,7 +724,7 @@ describe("faults in a simulation", () => {
     // Skip faults that need a replica or PostgreSQL, `redis-loading` (which sim.inject applies without a restart), and
     // `close-handshake` (which sim.inject lacks).
     test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
-      "for the fault %s",
+      "when the fault is %s",
       async (name) => {
         const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
         const place = places[name] ?? afterCommand;

@@ -45,7 +45,7 @@ test.each([
   [3, "\x04\0\0\0Go\0\0", /Go program/],
   [1, "", /static binary/],
 ])(
-  "for a binary with the ELF segment type %i and the text %j, the reason why its clock cannot be faked matches %s",
+  "Holdfast tells from an executable's ELF segment type %i and contents %j why libfaketime cannot shift its clock (expected: %s)",
   (type, text, reason) => {
     const elf = Buffer.alloc(256);
     elf.write("\x7fELF\x02\x01");
@@ -91,7 +91,7 @@ test("two output lines from one cron run count as a duplicate only if their text
   expect(checkDeliveryGuarantee(record, "at-most-once").harms).toEqual([]);
 });
 
-test("the write that claims a cron run is the executing worker's successful write before the side effect, excluding heartbeats", () => {
+test("the lock of a cron run is recognized as the successful write, other than a heartbeat, that its worker sent before the job's side effect", () => {
   const send = (atNs, worker, line, value) => ({
     atNs,
     worker,

@@ -163,7 +163,7 @@ test("a worker that stays stuck after a fault is detected even if another worker
   expect((await play(away(0, NEVER))).harms).toEqual(["stuck process"]);
 });
 
-test("a worker that does one last job after the fault has not recovered", async () => {
+test("a worker that does one more job after a fault and then stops working is reported as stuck", async () => {
   expect((await play((world) => (world.quits = 2))).harms).toEqual(["stuck process"]);
 });
 
@@ -174,7 +174,7 @@ test("a dead connection in a pool is detected by submitting 20 new jobs after th
   expect((await playWith(20)).harms).toEqual(["stuck process"]);
 });
 
-test("if workers' polling is not observable, an idle worker must handle new jobs alone to show that it has recovered", async () => {
+test("if Holdfast cannot see workers poll their queue, an idle worker counts as recovered from a fault only if it handles new jobs on its own", async () => {
   const blind = { expected: { regularWorkers: [] }, canRetire: true };
   expect((await play(away(0, NEVER), blind)).harms).toEqual(["stuck process"]);
   expect((await play(away(0, 10_000), blind)).harms).toEqual([]);
@@ -190,7 +190,7 @@ test("a job that waits for the program's own timeouts after a fault is not a rec
   expect(Math.round(waited.standstillMs / 1_000)).toBe(80);
 });
 
-test("the recovery check also waits for a redelivery timeout that it cannot observe, unless --recover-within is set", async () => {
+test("the recovery check allows a late redelivery up to the queue timeout that a simulation assumes, unless --recover-within is set", async () => {
   const expected = { unseen: { leaseMs: 0, timeoutMs: 300_000 } };
   const late = (world) => world.queue.map((job) => (job.dueMs = 200_000));
   expect((await play(late, { expected })).harms).toEqual([]);
@@ -210,7 +210,7 @@ test("a job that repeats forever after a fault is reported as a duplicate, and t
 });
 
 test.each([40_000, 600_000, 21_600_000])(
-  "if clocks can be moved forward, a job redelivered after %i ms is attributed to a long timeout, and the wait is not counted as recovery time",
+  "a job that returns only %i ms after a fault is found by advancing the clocks and blamed on a long timeout, without counting the skipped time",
   async (dueMs) => {
     const { harms, recoveryMs } = await play(due(dueMs), { time: {} });
     expect(harms).toEqual(["stuck data (long timeout)"]);
@@ -230,13 +230,13 @@ test("if clocks cannot be moved forward, a job that is still stored counts as lo
   expect((await play((world) => world.queue.pop(), { time })).harms).toEqual(["lost"]);
 });
 
-test("restarting workers to move their clocks forward does not hide that they were stuck, even if job ids are reused", async () => {
+test("workers that are stuck after a fault are still reported as stuck if advancing their clocks restarts them, even if job ids are reused", async () => {
   expect((await play(away(NEVER, NEVER), { time: {}, expected: { reusesNames: true } })).harms).toEqual([
     "stuck process",
   ]);
 });
 
-test("clocks are moved forward if a leftover lock blocks new jobs after a fault, even if no job is missing", async () => {
+test("if a lock left behind by a fault blocks new jobs, Holdfast advances the clocks and reports a long timeout, even though no job is missing", async () => {
   expect((await play((world) => (world.lockedMs = 600_000), { time: {} })).harms).toEqual([
     "stuck data (long timeout)",
   ]);

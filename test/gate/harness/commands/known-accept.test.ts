@@ -40,7 +40,7 @@ test.each([
   [["reset", "reset"], [["reset"]]],
   [["reset", null], [[]]],
   [[null, "reset"], [[]]],
-])("harness accept stores findings with the faults %j as %j, and never adds them twice", async (faults, expected) => {
+])("harness accept turns findings with the faults %j into known-findings entries with the faults %j, and adds nothing when repeated", async (faults, expected) => {
   const { accept, readFaults } = storedRun(withFaults(...faults));
   expect(await accept()).toMatch(/^Added \d known finding.*Add a reason for each finding/s);
   expect(await accept()).toContain("has no new finding");
@@ -74,7 +74,7 @@ test("harness accept rejects a benchmark result", async () => {
   await expect(storedRun(benchResult()).accept()).rejects.toThrow("no findings that can be accepted");
 });
 
-describe("harness accept searches for findings that the first one hides", () => {
+describe("harness accept repeats the search, to find violations that the accepted finding was hiding", () => {
   const behind = { property: "other", faults: ["reset"], message: "m" };
   const searched = (more = {}) => ({ ...simulationResult(), search: { timeMs: 5, schedules: 7 }, ...more });
 
@@ -101,7 +101,7 @@ describe("harness accept searches for findings that the first one hides", () => 
     [{ search: { timeMs: 5, schedules: 1 } }, {}, { schedules: 1 }],
     [{ search: undefined }, {}, { timeMs: 20_000, schedules: undefined }],
   ])(
-    "harness accept combines the stored search %j and the request %j into the search options %j",
+    "if the original search used %j and harness accept is given %j, the repeated search uses %j",
     async (stored, request, options) => {
       expect((await acceptSearch(searched(stored), request)).asked).toMatchObject([options]);
     },

@@ -135,7 +135,7 @@ test.each([
   expect(injected).toMatchObject([{ parameters: { grace } }]);
 });
 
-test("a fault's inject and heal events record the effects that its parameters imply", async () => {
+test("the history events for a fault's injection and healing record what it does with its parameters, such as stopping a worker", async () => {
   const trigger = { kind: "at", atMs: 0 } as const;
   const fast = planned({ trigger, id: "f2", parameters: { speed: 2 }, forMs: 1 });
   const { driven, events } = driver([planned({ trigger, forMs: 1 }), fast]);
@@ -268,7 +268,7 @@ test.each([
   [{ worker: "killed" }, 1, false],
   [{ worker: "told to end" }, 0, false],
 ])(
-  "a worker pauses at a fault's trigger only for an immediate kill (effect %j, delay %i ms, pauses: %s)",
+  "a worker suspends itself at a fault's trigger event if it is to be killed immediately (effect %j, delay %i ms, suspends: %s)",
   (effects, afterMs, stopHere) => {
     const faults = [planned({ trigger: { ...onGrant, afterMs } }), planned({ id: "f2", trigger: atStart })];
     const { driven } = driver(faults, { definition: { effects: () => effects } });
@@ -305,7 +305,7 @@ describe("the fault driver with fake timers", () => {
   const at20 = planned({ trigger: { kind: "at", atMs: 20 } });
   const late = planned({ trigger: { ...onGrant, afterMs: 10 }, forMs: 5 });
 
-  test("heals a fault without a duration when the workload ends, or earlier if the caller signals that it has served its purpose", async () => {
+  test("heals a fault without a duration when the workload ends, or earlier if the caller's fulfilled() signal aborts", async () => {
     expect((await round([at20])).told).toEqual(["inject f1 20", "heal f1 60"]);
     const served = new AbortController();
     setTimeout(() => served.abort(), 30);
@@ -328,7 +328,7 @@ describe("the fault driver with fake timers", () => {
     expect((await round([second], { eventsMs: { f1: 5 } })).told).toEqual(["no inject f1 60"]);
   });
 
-  test("timestamps a lasting fault when its injection ends, and an instantaneous fault when it begins", async () => {
+  test("records a lasting fault's start when inject() returns, and an instantaneous fault's start when inject() is called", async () => {
     const slowly = (injection) => () => new Promise((resolve) => setTimeout(resolve, 3, injection));
     const lasting = await round([at20], { definition: { inject: slowly(await inject()) } });
     expect([lasting.told[0], lasting.events[0].detail.doneAtNs]).toEqual(["inject f1 23", undefined]);
@@ -336,7 +336,7 @@ describe("the fault driver with fake timers", () => {
     expect([told, events[0].detail.doneAtNs - beganNs]).toEqual([["inject f1 20"], 23e6]);
   });
 
-  test("records the times that a fault reports itself, along with its planned time", async () => {
+  test("records the start and end times that a fault's implementation reports, along with the planned time", async () => {
     const definition = { inject: async () => ({ injectedAtNs: startNs + 7n, heal: async () => startNs + 9n }) };
     const { events } = await round([{ ...at20, targets: ["node:1", "node:2"] }], { definition });
     const detail = { name: "test-fault", target: "node:1 node:2", plannedAtMs: 20 };

@@ -42,7 +42,7 @@ test.each([
   ["delay-reply", { base: 5, p99: 300 }, { link: "interrupted", holdsReplies: true }],
   ["pause-between", { pause: 1 }, {}],
 ] as const)(
-  "the fault %s with %j counts as a link interruption only if its delay is long",
+  "the delay fault %s with %j declares that it interrupts the connection only if the delay is long",
   (name, parameters, effects) => {
     expect(faultNamed(name)?.effects(parameters)).toEqual(effects);
   },

@@ -153,7 +153,7 @@ test.each([
   ["./connection", true],
   ["redis", false],
 ])(
-  "if a user's lock module imports `redis` from %s, the --call expression uses that import instead of a new client: %s",
+  "a --call expression reuses the `redis` that a lock module imports from a project file, but not from a package (import from %s, reused: %s)",
   async (specifier, isKept) => {
     const source = `import redis from "${specifier}";`;
     const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
@@ -204,7 +204,7 @@ test.each([
   [1_000_000, {}, true],
   [1_000_000, { ioredis: "5" }, false],
 ])(
-  "a package of %d bytes with the peer dependencies %j is cached across simulated processes: %s",
+  "simulated processes share one copy of a package only if it is large and does not use Redis (%d bytes, peer dependencies %j, shared: %s)",
   (bytes, peerDependencies, lasts) => {
     const folder = writeProject({
       "node_modules/some/package.json": JSON.stringify({ peerDependencies }),

@@ -45,7 +45,7 @@ test.each([
   expect(judge(change).status).toBe("failed");
 });
 
-test("a known finding covers the same violation with an additional fault, but not with fewer faults", () => {
+test("a known finding also matches the same violation when it is found with an additional fault, but not with fewer faults", () => {
   const [one, two] = [["a"], ["a", "b"]].map((faults) => ({ property: "p", faults }));
   expect([coversFinding(one!, two!), coversFinding(two!, one!)]).toEqual([true, false]);
 });
@@ -65,7 +65,7 @@ test.each([
   [undefined, "no harm"],
   ["--skip-tests", "not tested"],
 ])(
-  "a lock's known finding that did not recur, with the search skipped by %s, has the outcome %s",
+  "a lock's known finding that did not recur counts as no longer seen only if the search ran (search skipped by: %s, outcome: %s)",
   (skipped, outcome) => {
     const [arm, property] = ["set-nx", "ownership"];
     const result = {
@@ -115,7 +115,7 @@ test("a stored run keeps its known findings, and lists only uncovered findings a
   expect(matchesKnownFinding([entry as never], { ...entry, subject: "node other.js" } as never)).toBe(false);
 });
 
-test("a new finding beside a known one of the same property fails the run, and comes first", () => {
+test("a new finding fails the run and is listed first, even if a known finding violates the same property", () => {
   const result = { ...appResult(), help: "About the first finding" };
   result.findings.push({ ...result.findings[0]!, fault: "reset" });
   const judged = judge({}, result);
@@ -125,7 +125,7 @@ test("a new finding beside a known one of the same property fails the run, and c
   expect(judge({ faults: ["reset"] }, result).help).toBe(result.help);
 });
 
-test("known findings neither cover a violation that has no finding, nor change an interrupted run's status", () => {
+test("known findings do not excuse a violated property that has no finding, and do not change an interrupted run's status", () => {
   const result = appResult();
   result.properties!.push({ name: "check", state: "violated", message: "It failed." });
   expect(judge({}, result).status).toBe("failed");
@@ -173,7 +173,7 @@ test("a lock's new defect is listed before a known one, and before one that no l
   expect(files).toEqual(["defect-2.json", "defect-3.json", "defect-1.json"]);
 });
 
-test("known findings tolerate a result without properties or matchable findings", () => {
+test("applying known findings does not throw for a result without properties, and leaves a benchmark result unchanged", () => {
   expect(judge({}, { ...appResult(), properties: undefined }).known).toMatchObject([{ outcome: "occurred" }]);
   const bench = benchResult();
   expect(judge({}, bench)).toBe(bench);

@@ -182,7 +182,7 @@ test.each([
   ["send (/app/node_modules/a/node_modules/@b/c/index.js:1:2)", "The package @b/c"],
   ["file:///my%20app/lock.mjs?copy=1&start=2:3:4", "The file /my app/lock.mjs"],
   ["node:internal/util:1:2", "The code under test"],
-])("callerIn names the package or file of the stack frame %s", (frame, caller) => {
+])("callerIn turns the stack frame %s into the name of the calling package or file", (frame, caller) => {
   expect(callerIn(`Error\n    at /escapes.js:1:1\n    at ${frame}`)).toBe(caller);
 });
 

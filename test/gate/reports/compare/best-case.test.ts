@@ -32,17 +32,17 @@ test.each([
   [{ p50Ms: 2, p99Ms: 3, referenceMs: 1 }, []],
   [{ p50Ms: 0.02, p99Ms: 0.03, referenceMs: 0.01 }, []],
 ])(
-  "on a busy machine, a lock whose best-case latency changes to %j is reported as regressed in %j",
+  "on a busy machine, a comparison fails only for a best-case latency increase that noise cannot explain (head run: %j, regressed: %j)",
   (head, expected) => {
     expect(regressed(judge(run(), run(head, BUSY)))).toEqual(expected);
   },
 );
 
-test("a noisy best-case p99 latency raises the possible slowdown that a passing comparison states", () => {
+test("a passing comparison's headline admits a larger undetected slowdown if the head run's best-case p99 latency was noisy", () => {
   expect(compareHeadline(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain("4.70 ms (p99)");
 });
 
-test("an unchanged lock with a fixed sleep is not reported as regressed when the head run has a faster machine", () => {
+test("a comparison reports no regression for an unchanged lock with a fixed sleep when the head run's machine is faster", () => {
   const sleeping = { p50Ms: 1.2, p99Ms: 1.3 };
   expect(regressed(judge(run(sleeping), run({ ...sleeping, referenceMs: 0.03 })))).toEqual([]);
 });
@@ -67,7 +67,7 @@ test.each([
   [{ keptShare: 0.525 }, ["fullLoad"]],
   [{ ...BUSY, keptShare: 0.1 }, ["fullLoad"]],
 ])(
-  "even if a lock's best-case latency is unchanged, the measurements %j under load are reported as regressed in %j",
+  "a comparison reports a regression for worse results under load (%j), even if best-case latency is unchanged (regressed metrics: %j)",
   (head, expected) => {
     expect(regressed(judge(run(), run({}, head)))).toEqual(expected);
   },
@@ -78,7 +78,7 @@ test("if either run has no best-case latency, a comparison uses the latencies me
   expect(judge(run(), meteredResult()).verdict).toBe("unchanged");
 });
 
-test("a best case that stayed noisy overstates its median too, so it needs a larger rise to fail", () => {
+test("if the head run's best-case latency was noisy, a comparison fails only for a larger increase in its median", () => {
   const idle = run({ p50Ms: 0.17, p99Ms: 0.2, referenceMs: 0.112 });
   const noisy = (p50Ms) => run({ passes: 4, p50Ms, p99Ms: 3.78, noiseMs: 5, referenceMs: 0.31 }, BUSY);
   expect(judge(idle, noisy(0.65))).toMatchObject({ status: "passed", verdict: "inconclusive" });

@@ -343,7 +343,7 @@ describe("comparing correctness", () => {
     expect(result.correctness.filter(({ fails }) => fails)).toHaveLength(3);
   });
 
-  it("a comparison warns of a failed lock scenario that the head did not rerun, and does not call it fixed", () => {
+  it("a comparison warns if a lock scenario failed in the base run but is missing from the head run, and does not report it as fixed", () => {
     const base = matrixResult();
     const broken = base.cells.find(({ verdict }) => verdict === "broke");
     const result = compared(base, { ...base, cells: base.cells.filter((cell) => cell !== broken) }, { paired: false });
@@ -459,7 +459,7 @@ describe("comparing two stored runs", () => {
     expect(compared(simulated(), simulated(), stored).verdict).toBe("unchanged");
   });
 
-  it("runs with the old and the new --queue-on default are comparable, but a slowdown between them does not fail", () => {
+  it("two runs from before and after the default of --queue-on changed can be compared, but a slowdown between them does not fail", () => {
     const queueOn = (place: string, result: ReturnType<typeof run>) => ({
       ...result,
       config: { ...result.config, queueOn: place },

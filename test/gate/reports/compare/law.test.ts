@@ -133,7 +133,7 @@ const KINDS = {
 const copy = (result) => JSON.parse(JSON.stringify(result));
 
 test.each(compareResultSchema.shape.of.options)(
-  "making the head result of %s worse never improves the comparison's exit code",
+  "making the head run's %s result worse never improves the exit code of a comparison",
   (kind) => {
     const { bases, harms } = KINDS[kind];
     const step = fc.tuple(fc.constantFrom(...Object.keys(harms)), fc.nat(99), fc.constantFrom(1.03, 1.3, 3, 100));
@@ -172,7 +172,7 @@ test.each(compareResultSchema.shape.of.options)(
   },
 );
 
-test("a comparison is UNKNOWN if the head lacks one of the same lock's properties", () => {
+test("a comparison of two runs of one lock is UNKNOWN if the head run lacks a property that the base run checked", () => {
   const [base] = KINDS.explore.bases;
   expect(compared(base, { ...base, properties: base.properties.slice(1) }).status).toBe("unknown");
 });

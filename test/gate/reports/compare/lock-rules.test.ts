@@ -29,7 +29,7 @@ test.each([
   [{ acquire: { sleepMs: 0.02 } }, []],
   [{ acquire: { sleepMs: 0.2 }, disturbedShare: 0.9 }, ["acquire.sleep"]],
   [{ slower: 20, disturbedShare: 0.9 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
-])("a comparison whose head lock run differs by %j reports regressions in %j", (head, expected) => {
+])("if the head lock run differs from the base run by %j, a comparison reports regressions in the metrics %j", (head, expected) => {
   const result = compareResultSchema.parse(judge({}, head));
   expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
 });
@@ -50,7 +50,7 @@ test("a comparison's timings are inconclusive if the machine stalled during the 
   });
 });
 
-test("a comparison that fails for an extra round trip still says that machine stalls disturbed its timings", () => {
+test("a comparison that fails because the lock needs an extra round trip still notes that a busy machine disturbed the latency benchmark", () => {
   const notesOf = (disturbedShare) =>
     describeDetectableSlowdowns(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
   expect(notesOf(0.9)).toContain("The machine disturbed a latency benchmark");
@@ -63,7 +63,7 @@ test("a comparison's headline names the worst slowdown and the extra round trip 
   );
 });
 
-test("--threshold can tighten a latency limit, and a loosened limit also allows a sleep that was added to the lock", () => {
+test("--threshold can make a comparison fail for a small slowdown, or pass a large one even if a sleep was added to the lock", () => {
   expect(regressed(judge({}, { slower: 1.1 }, { "acquire.p50": 0.02 }))).toEqual(["acquire.p50"]);
   expect(judge({}, { slower: 2, acquire: { sleepMs: 1 } }, { p50: 2 }).status).toBe("passed");
 });
@@ -103,7 +103,7 @@ test.each([
   [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
   [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
 ])(
-  "on a busy machine, a comparison whose head lock run differs by %j reports regressions in %j",
+  "on a busy machine, if the head lock run differs from the base run by %j, a comparison reports regressions in the metrics %j",
   (head, expected, headline) => {
     const result = compareResultSchema.parse(judge({ ...busy, ...measured() }, { ...busy, ...measured(head) }));
     expect([regressed(result), compareHeadline(result)]).toEqual([expected, expect.stringContaining(headline)]);
@@ -114,7 +114,7 @@ test("machine stalls in the latency benchmark hide neither lower peak throughput
   expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
 });
 
-test("a comparison flags lower peak throughput even if a timer leak also slows the no-lock measurement", () => {
+test("a comparison marks halved peak throughput as 'Looks worse' if the lock leaks timers, even though throughput without the lock halved too", () => {
   const result = judge(measured(), { machine: 2, ...measured({ timers: 1 }) });
   expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
 });
@@ -146,7 +146,7 @@ test("peak throughput within the base run's wide confidence interval is not a re
   expect(regressed(compared(base, meteredResult({ keptShare: 0.3 }), { paired: false }))).toEqual([]);
 });
 
-test("a drop in peak throughput from 70% to 61% of the no-lock throughput is within the allowance for run-to-run variation", () => {
+test("a comparison reports no regression if peak throughput drops only from 70% to 61% of the throughput without a lock", () => {
   expect(regressed(judge({}, { keptShare: 0.61 }))).toEqual([]);
 });
 
@@ -171,7 +171,7 @@ test.each([
   },
 );
 
-test("a comparison's note on the ratios in brackets appears only if its table shows such ratios", () => {
+test("a comparison's table has a footnote that explains its bracketed ratios only if a displayed row contains one", () => {
   expect(comparisonChangeTable(judge({}, {})).slice(1)).toEqual([expect.stringContaining("ratios in brackets")]);
   expect(comparisonChangeTable(judge({}, {}), 2).slice(1)).toEqual([]);
 });

@@ -21,7 +21,7 @@ test.each([
   ["a file that has changed", run(1, "./f.yaml", stop(1)), run(2, "./f.yaml", stop(1, "3s")), true],
   ["other faults", run(1, "article", stop(1)), run(2, "none", "none"), true],
   ["targets that the user chose", run(1, stop(1), stop(1)), run(2, stop(2), stop(2)), true],
-])("harness compare decides whether runs are comparable with different seeds and %s", (_, base, head, isRefused) => {
+])("harness compare accepts runs with different seeds only if their faults differ by nothing but random choices (case: %s)", (_, base, head, isRefused) => {
   expect(explainWhyNotComparable(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
 });
 
@@ -58,7 +58,7 @@ test("in a comparison across seeds, a missing divergence does not count as fixed
   expect(compared({ ...sound, seed: broken.seed + 1 }, broken, stored).status).toBe("failed");
 });
 
-test("the longest faults that a lock survives are compared between two searches only if their seeds match", () => {
+test("a comparison of two lock searches checks whether the lock survives only shorter faults than before, but only if their seeds match", () => {
   const base = exploreResult();
   const head = { ...base, margins: base.margins.map((margin) => ({ ...margin, standsMs: margin.standsMs / 10 })) };
   const worsened = (seed) =>

@@ -78,7 +78,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     expect(judge({ sleepMs: 2 }, {}).verdict).toBe("improved");
   });
 
-  test("a comparison widens its regression threshold if the base run has few calls, but not if the head run has", () => {
+  test("a comparison needs a larger slowdown to fail if the base run has few lock calls, but not if only the head run has few", () => {
     const head = { roundTrips: 1.8, calls: 10 };
     expect([judge({ calls: 10 }, head).status, judge({}, head).status]).toEqual(["passed", "failed"]);
   });
@@ -93,7 +93,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     expect(verdicts).toEqual(["unchanged", "regressed"]);
   });
 
-  test("a comparison of stored runs is inconclusive for saturated workers, where the lock also slows plain round trips", () => {
+  test("a comparison of stored runs at full load is inconclusive if plain Redis round trips also slowed, because the lock may be the cause", () => {
     const saturated = (options) => {
       const result = run(options);
       return { ...result, arms: result.arms.map((arm) => ({ ...arm, cyclesPerSecond: 1_000 })) };
@@ -110,7 +110,7 @@ describe("comparing with a stored run that did not time plain Redis round trips"
     ["the head", {}, older],
     ["both", older, older],
   ])(
-    "if the timings are missing from %s, a comparison still fails for a slowdown too large to be caused by the machine",
+    "if the round trip timings are missing from %s, a comparison still fails for a slowdown too large to be caused by the machine",
     (_, base, head) => {
       const result = judge(base, { ...head, sleepMs: 200 });
       expect(result).toMatchObject({
@@ -132,7 +132,7 @@ describe("comparing with a stored run that did not time plain Redis round trips"
     },
   );
 
-  test("without data on machine speed, a comparison does not fail for one slow round, and never reports no change", () => {
+  test("without data on machine speed, a comparison in which only one round is slow passes as inconclusive", () => {
     const head = run(older);
     head.arms.at(-1).rounds[0] = run({ ...older, sleepMs: 200 }).arms.at(-1).rounds[0];
     expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "passed", verdict: "inconclusive" });
@@ -188,7 +188,7 @@ describe("comparing the tail latency of two stored runs", () => {
   });
 });
 
-test("more Redis commands per job fail a comparison, unless redeliveries raised the acquires in proportion", () => {
+test("a comparison fails if Redis commands per job increase, unless redelivered jobs increased the number of acquires just as much", () => {
   const withCommands = (perJob, calls) => {
     const result = run({ calls });
     for (const round of result.arms.at(-1).rounds) round.redisUsage = { commands: perJob * round.jobs.executed };

@@ -80,7 +80,7 @@ test.each([
   ["lock", 2_010, false],
   ["own", 17, false],
 ])(
-  "with --queue-on %s and a slowest acquire of %d ms, the report says that no call overlapped a pause: %s",
+  "a lock report notes when no lock call overlapped a Redis pause (--queue-on %s, slowest acquire %d ms, note shown: %s)",
   (queueOn, slowestMs, saysSo) => {
     const result = lockResult();
     result.config = { ...result.config, queueOn };

@@ -34,7 +34,7 @@ describe("a comparison that was interrupted before both base and head had run a 
       expect(page.includes(claim), claim).toBe(false);
   });
 
-  it("a comparison interrupted before its first round has a different headline from a finished comparison without metrics", () => {
+  it("a comparison that finished but could test no metric says so in its headline, unlike an interrupted one", () => {
     expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and no metric could be tested.");
   });
 });
@@ -137,7 +137,7 @@ describe("a comparison without a clear result", () => {
     );
   });
 
-  it("a comparison hides medians that contradict the change measured between paired rounds", () => {
+  it("a comparison's table omits the base and head medians if they move in the opposite direction to the change measured round by round", () => {
     const { metrics, ...rest } = { ...unclear(), correctness: [] };
     const values = (effect: number) =>
       changeRows({ ...rest, metrics: [{ ...metrics[0]!, base: 25, head: 24, effect }] })[0]?.head;

@@ -26,7 +26,7 @@ test.each(
   expect(terminalReporter.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
 });
 
-test("a comparison shows the CRDT fuzzer's speed, which affects the verdict only on request", () => {
+test("a comparison of convergence searches shows their schedules per second, but fails on a drop only if a threshold is set for it", () => {
   const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
   for (const paired of [true, false])
     expect(terminalReporter.onResult(compare({ paired }), context).stdout).toMatch(

@@ -35,7 +35,7 @@ describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as co
       }
     });
 
-    test("does not count as tested by an empty history", () => {
+    test("is not counted as tested if the run's history is empty", () => {
       const plan = planMatrixCell(cellOf(applicable[0]!, scenario), workloads);
       const empty = { arm: "any", round: 1, events: [] };
       expect(scenario.reach.length).toBeGreaterThan(0);

@@ -109,7 +109,7 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
     expect(most).toBe(3);
   });
 
-  test("confirms through look() that a job has not been redelivered, and accepts a repeated ack()", async () => {
+  test("gives the handler a look() that confirms that it still owns the job, and an ack() that is safe to call twice", async () => {
     const producer = await produce("job1");
     const looks: boolean[] = [];
     await consume(async ({ look, ack }) => {

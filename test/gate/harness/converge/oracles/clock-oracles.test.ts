@@ -29,7 +29,7 @@ test("an exception in receive() is a crash, not a drift rejection, while the rep
   expect((await search(register({ replica }), 5)).failure).toMatchObject({ oracle: "CRASH" });
 });
 
-test("replica clocks start in 2026, but in 1970 for older counterexamples without a start time", async () => {
+test("simulated CRDT replicas' clocks start in 2026, but in 1970 when an older counterexample without a start time is replayed", async () => {
   const packed = register({
     replica: (correct) => ({
       stamp() {

@@ -64,7 +64,7 @@ describe("a shrunk CRDT counterexample", () => {
     expect(replayed).toEqual({ ...found, eventsBefore: 2 });
   });
 
-  test("names the check that actually failed, even if shrinking was asked for another", () => {
+  test("names the check that its schedule really fails, even if the shrinker was told to reproduce a different check's failure", () => {
     expect(runTask(shrinkAndDescribe(runner, schedule, "CAUSALITY", true)).oracle).toBe("HLC-RECEIVE");
   });
 });
@@ -91,7 +91,7 @@ test("the counterexample of a hung CRDT adapter ends with the step that hung", (
   expect(told).toMatchObject({ oracle: "CRASH", failedAt: 10, eventsBefore: 11, eventsAfter: 11 });
 });
 
-test("a CRDT hang is not reported if the rerun never reaches the step that hung", () => {
+test("a CRDT adapter's hang is not reported if rerunning its schedule never reaches the step that hung", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED");
   const delivery = schedule.slice(0, HEADER + STRIDE);
   delivery.set([KIND.deliver, 0, 0, 0], HEADER);

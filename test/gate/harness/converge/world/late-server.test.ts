@@ -62,7 +62,7 @@ test.each([
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: true });
 });
 
-test("the convergence search makes no allowance for delayed writes if a sync server is observed or declared to flush immediately", async () => {
+test("the convergence search does not assume delayed disk writes for a sync server that writes immediately, or declares writesLate: false", async () => {
   const { failed, traits } = await search(engine({ isPrompt: true }), 30);
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: undefined });
   expect((await search(engine({ writesLate: false }), 30)).failure).toBeDefined();

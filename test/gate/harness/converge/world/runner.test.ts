@@ -36,7 +36,7 @@ describe("150 random schedules on a correct document CRDT", () => {
     expect(coverage.deepSchedules).toBe(75);
   });
 
-  test("reach every coverage goal that applies to this CRDT", () => {
+  test("produce every situation that the coverage counters track, except those that cannot occur with this CRDT", () => {
     const counts = runner.world.coverage.sometimesCounts();
     const never = Object.keys(counts).filter((what) => counts[what] === 0);
     expect(never).toEqual([
@@ -177,14 +177,14 @@ function listReplica(items: readonly unknown[]): Replica<readonly unknown[], rea
 
 describe("a delta CRDT whose delta export returns nothing", () => {
   test.each([["delta"], ["delta", "full"]] as const)(
-    "passes if that happens only for unknown peer versions, because the full state is sent instead (encodings: %s %s)",
+    "passes if it does so only for a peer version that it does not know, because the full state is sent instead (encodings: %s %s)",
     (...kinds) => {
       const { found } = search(loggedCounter(kinds, "unknown versions"), 150);
       expect(Object.fromEntries(found)).toEqual({});
     },
   );
 
-  test("fails as DIVERGED if that also happens for known peer versions", () => {
+  test("fails as DIVERGED if it does so for every peer version", () => {
     const { found } = search(loggedCounter(["delta", "full"], "all versions"), 2_000, ["DIVERGED"]);
     expect([...found.keys()]).toContain("DIVERGED");
   });
@@ -264,6 +264,6 @@ function logReplica(id: string, log: readonly Logged[]): Replica<readonly Logged
   };
 }
 
-test("messages held back for causal delivery cause no false divergence", () => {
+test("a CRDT that needs causal delivery is not reported as diverged because of messages that the test is still holding back", () => {
   expect([...search(causalCounter as never, 200).found.keys()]).toEqual([]);
 });

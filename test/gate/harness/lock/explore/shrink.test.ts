@@ -67,14 +67,14 @@ test("shrinking a failing schedule by removing higher-numbered workers changes n
   });
 });
 
-test("shrinking a failing schedule tries other seeds to get from four faults to three, but not from three to two", async () => {
+test("shrinking a failing schedule tries other seeds to reduce four faults to three, but does not try them for a further reduction", async () => {
   const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: faultStartAt(0) });
   const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
   const small = await shrunk({ ...plain, faults: flushes(4) }, shows);
   expect(small).toMatchObject({ faults: { length: 3 }, seed: 1 });
 });
 
-test("a failing schedule counts as reliable only if it reproduces under six timing variants, none of which lengthens a job", async () => {
+test("a failing schedule counts as reproducible only if it also fails in six reruns that vary its timing without lengthening any job", async () => {
   const timings = [];
   const schedule = { ...plain, jobs: [job(0), job(1, 1), job(500)] };
   expect(await reproducesReliably({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);

@@ -182,7 +182,7 @@ describe("a lock result's metrics", () => {
     expect(result.faults.every(({ error }) => error === undefined)).toBe(true);
   });
 
-  test("a lock run with one no-lock baseline counts the duplicates that the lock prevented, but not those that the already-done check prevented", () => {
+  test("a lock run with only one no-lock baseline reports how many duplicate jobs the lock prevented, and no such figure for the already-done check", () => {
     expect(result.removed).toEqual({ byLook: null, byLock: [{ arm: "set-nx", jobs: 6 }] });
   });
 
@@ -241,7 +241,7 @@ describe("a lock run's status", () => {
     expect(run([5, 6, 7])).toMatchObject({ status: "unknown", power: { faultWindows: 0, enough: false } });
   });
 
-  test("in a round with both network jitter and a pause, only the pause counts as a fault that caused the no-lock baseline's duplicates", () => {
+  test("if both network jitter and a pause were active, the duplicate jobs of the no-lock baseline are attributed only to the pause", () => {
     const oneStop = [1, 2].flatMap((round) =>
       ["none", "set-nx"].map((arm) => {
         const { events, ...rest } = roundOf(arm, round, { twice: arm === "none" ? powerful : [], faults: round === 1 });
@@ -336,7 +336,7 @@ describe("a lock run's status", () => {
   });
 
   test.each([[[]], [[2]]])(
-    "an interrupted lock run blames the interruption, not --duration, for too few baseline duplicates (duplicated jobs: %j)",
+    "if an interrupt leaves the no-lock baseline with too few duplicate jobs (%j), the result blames the interrupt, not --duration",
     (twice) => {
       const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
       const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
@@ -456,7 +456,7 @@ test("a Redis command trace that was read late causes a warning only if its time
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
-test("the PING round trips that acquire latency is compared with exclude those during injected pauses, and are optional in a history", () => {
+test("a lock result's reference PING latency for acquires excludes PINGs during an injected pause, and is omitted if the history has no PINGs", () => {
   const trip = (atMs: number, beside: string, tookMs: number) => ({
     ...milestone(atMs, ""),
     op: "reference",

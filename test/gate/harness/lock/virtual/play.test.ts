@@ -26,7 +26,7 @@ test("a correct lock passes a schedule without faults, and its commands are reco
   expect(await runner.observe()).toMatchObject({ renewal: "none", holder: { commands: { 0: { name: "SET" } } } });
 });
 
-test("an acquire that succeeds after its lease has expired does not fail a schedule, unless a regression test targets that defect", async () => {
+test("a lock that is granted after its TTL has expired is reported as 'not guaranteed', unless a regression test checks for that defect", async () => {
   const late = scheduleOf({
     name: "delay-reply",
     worker: 1,
