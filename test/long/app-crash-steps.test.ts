@@ -62,7 +62,7 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
     ["acknowledges for a dead child", "lost"],
     ["retries for a dead child", "safe"],
   ])(
-    "also kills only the job's child process, and reports the job as lost unless it is retried (the parent %s)",
+    "also tests killing only a job's child process, and reports a lost job unless the parent retries it (the parent %s)",
     async ([way, outcome], { expect }) => {
       const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
       expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
@@ -183,7 +183,7 @@ onLinux("a run in which a killed worker leaves its job claimed", { timeout: 1_80
     ["failed", ["--env", "WAY=no sweeper", "--assume", "no-restorable-state"], /still be in taken/],
     ["unknown", ["--topology", "sentinel"], /stored in taken.*--recover-within/],
   ])(
-    "has the status '%s' and names the Redis key that still holds the job (options %j)",
+    "has the status '%s', and its message names the Redis key that still holds the job (options %j)",
     async ([status, options, message], { expect }) => {
       const { result, why } = await runApp([...work, ...options], ["node", file]);
       expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);

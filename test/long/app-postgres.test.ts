@@ -148,7 +148,7 @@ describe.skipIf(bin === undefined)(
       expect(result?.jobs.lost).toBe(0);
     });
 
-    test("the worker also passes a connection reset that follows a clock jump past its claim timeout", async ({
+    test("a worker with a 15-minute claim timeout passes a connection reset after Holdfast has advanced the clocks past that timeout", async ({
       expect,
     }) => {
       const faults = [

@@ -66,10 +66,10 @@ test.concurrent("a client that stays on a hung Redis primary is reported as stuc
 });
 
 test.concurrent.for([
-  { what: "is slower than most", env: "ASKS=" },
-  { what: "asks Redis first", env: "ASKS=1" },
+  { what: "is unusually slow", env: "ASKS=" },
+  { what: "first sends a Redis command", env: "ASKS=1" },
 ])(
-  "a worker kill is delayed until the job has written to --effect-file, even if the job $what",
+  "harness app waits for a job's write to --effect-file before it kills the worker, and so finds the duplicate even if the job $what",
   async ({ env }, { expect }) => {
     const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
     const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
@@ -113,7 +113,7 @@ test.concurrent("harness app reports a lost job if a killed worker acknowledged 
   expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
 });
 
-test.concurrent("harness app can kill a worker between a job's HTTP call and its acknowledgement, even if the call names no worker", async ({
+test.concurrent("harness app can kill a worker between a job's HTTP call and its acknowledgement, even if the call does not identify the worker", async ({
   expect,
 }) => {
   const program = ["node", fixture("acknowledges.mjs")];

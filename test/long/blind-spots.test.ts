@@ -20,7 +20,7 @@ export const remind = { actions: { remind: ({ client }) => client()("/remind", {
   expect((await makeLibrary().play("card", ...FLAGS, ...FIXED)).exitCode).toBe(0);
 });
 
-test("two concurrent requests reveal a race that no pause between database commands can force", async () => {
+test("harness app finds a race just by sending two requests concurrently, even if pausing between database commands cannot expose it", async () => {
   const { counterexample, said } = await makeLibrary().play("lend", ...FLAGS);
   expect(counterexample?.message ?? said).toContain("stored the same row twice in loans");
   expect(counterexample.schedule.faults).toEqual([]);

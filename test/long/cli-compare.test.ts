@@ -74,7 +74,7 @@ describe("harness compare on two stored results", () => {
     });
   });
 
-  test("can rely on real runs to record reference PING timings, and not to count those PINGs as lock commands", async () => {
+  test("gets reference PING timings from a real lock run, which does not count those PINGs as the lock's commands", async () => {
     const cwd = folderForTest();
     const load = ["--faults", "none", "--duration", "2s", "--rounds", "1", "--job-time", "5ms", "--no-control"];
     const { stdout } = await startHarness(["lock", ...load, "--json"], cwd);

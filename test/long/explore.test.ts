@@ -90,7 +90,7 @@ async function aimedDefects(file: string) {
     .map((defect) => ({ ...defect, diagnosis: findings[defect.findings[0]].diagnosis }));
 }
 
-test("harness explore fails a quorum lock that counts every reply as a successful renewal, and does not guess a cause", async () => {
+test("harness explore fails a multi-node lock that treats any reply as a successful renewal, and gives no diagnosis rather than a wrong one", async () => {
   expect(await aimedDefects("counts-every-reply.ts")).toMatchObject([
     {
       tag: "renewal: ran out",
@@ -103,7 +103,7 @@ test("harness explore fails a quorum lock that counts every reply as a successfu
   ]);
 });
 
-test("harness explore fails a lock that counts its lease from before the wait, needs no fault, and reports no safety margins", async () => {
+test("harness explore fails a lock whose lease is used up while it waits to acquire, without any fault, and reports no safety margins", async () => {
   const { defects, margins } = await exploreFixture("counts-before-it-waits.mjs", "--seed", "1", "--schedules", "1");
   expect(defects).toContainEqual(expect.objectContaining({ tag: "validity: used-up lease", steps: [] }));
   expect(margins).toEqual([]);

@@ -154,7 +154,7 @@ test("a lock that fails open passes with any seed once that finding is accepted,
 });
 
 test.each(["acquire", "release"])(
-  "a lock that is accepted as failing open must still resume locking within five minutes of a failed %s",
+  "a lock that is accepted as granting every acquire during Redis errors must still use Redis again within five minutes of a failed %s",
   {
     timeout: 900_000,
   },

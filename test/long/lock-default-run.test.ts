@@ -77,7 +77,7 @@ test("a worker crash during the latency benchmark fails both harness lock and a 
   expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(1);
 });
 
-test("a lock that stops working during a benchmark is UNKNOWN in both harness lock and a later harness check", async () => {
+test("if a lock stops working during a benchmark, harness lock is UNKNOWN, and so is harness check on the stored run", async () => {
   vi.stubEnv("LOCK_CHANGE", "leak");
   onTestFinished(() => vi.unstubAllEnvs());
   const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
@@ -97,7 +97,7 @@ test.each([
 });
 
 test.each(["streams", "bullmq"])(
-  "harness lock runs each job with and without an 'already done' check, and records only the checked run (%s queue)",
+  "harness lock runs its jobs both with and without an 'already done' check in the handler, in the same worker processes (%s queue)",
   async (queue) => {
     const { result, folder } = await runLock(["--queue", queue, "--duration", "5s"]);
     expect(result.findings.filter(({ inherent }) => !inherent)).toEqual([]);

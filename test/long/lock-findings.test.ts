@@ -53,7 +53,7 @@ test.each([
 
 const SHORT_VIRTUAL_RUN = ["--virtual", "--duration", "5s", "--rounds", "1"];
 
-test("a lock that polls until it is free passes, even if its hard-coded TTL is longer than each fault test", async () => {
+test("harness lock passes a lock that polls until its key is free, even if its hard-coded TTL outlasts each fault test", async () => {
   const { result } = await runLock([...lockOf("polling(name, work)"), ...SHORT_VIRTUAL_RUN]);
   expect(result.status, result.statusReason).toBe("passed");
 });

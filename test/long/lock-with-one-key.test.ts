@@ -23,7 +23,7 @@ test.each([
   ["with NX", "passed", ', "NX"'],
   ["without NX", "failed", ""],
 ])(
-  "harness explore judges a lock that uses a single Redis key for all lock names (SET %s: %s)",
+  "harness explore passes a lock that uses one Redis key for all lock names only if it sets that key with NX (SET %s: %s)",
   async (_, status, condition) => {
     const cwd = folderForTest();
     writeFileSync(join(cwd, "lock.mjs"), lockWith(condition));

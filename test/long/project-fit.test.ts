@@ -93,7 +93,7 @@ test.each([
   },
 );
 
-test("--tests only warns if two concurrent requests that set the same state both succeed where one should get a 409", async () => {
+test("harness app --tests gives a warning, not a failure, if two identical concurrent requests both succeed although a repeat normally gets a 409", async () => {
   const { status, warnings } = await start('await post("/star")').finish();
   expect([status, warnings]).toEqual(["passed", [expect.stringMatching(/^POST .star: .* both succeeded.* 409/)]]);
 });

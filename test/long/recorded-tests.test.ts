@@ -7,7 +7,7 @@ import { project } from "../support/simulations/project.ts";
 
 const read = (name) => readFileSync(join(import.meta.dirname, "../fixtures/parallel-tests", name), "utf8");
 
-test("--tests records a suite with long polls, streams and concurrent requests, and grades each route", async () => {
+test("harness app --tests gives a verdict per route for a test suite that uses long polls, streams and concurrent requests", async () => {
   const { run } = makeService({ "server.mjs": read("server.mjs"), "tests.mjs": read("tests.mjs") });
   const { routes, said } = await run("--tests", "node tests.mjs", "--workers", "1", ...NO_FAULTS);
   expect(routes?.map(({ route, grade }) => `${route}: ${grade}`).sort() ?? said).toEqual([

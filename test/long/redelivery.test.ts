@@ -95,10 +95,10 @@ describe("delivering a queued job twice", () => {
   });
 
   test.each([
-    ["is the queue's event log if it starts at the enqueue", "insert or update", 0],
-    ["is an effect if only the finished job writes it", "delete", 1],
+    ["is ignored as the queue's event log if it is also written when a job is enqueued", "insert or update", 0],
+    ["counts as the job's side effect if it is written only when the job finishes", "delete", 1],
   ])(
-    "the test classifies a table that is written by a trigger on the queue table: it %s",
+    "a table that a trigger on the queue table writes to %s",
     async (_, events, expected) => {
       const trigger = `create table history (event text);
 create function note() returns trigger language plpgsql as $$ begin insert into history values (tg_op); return null; end $$;
@@ -116,7 +116,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=adds-once", 0],
     ["STYLE=adds-with-guarded-ack", 0],
   ])(
-    "fails only a worker that applies its update twice, when the updated table is also the queue (%s)",
+    "fails a worker whose job updates the queue's own table only if the update is applied twice (%s)",
     async (variables, expected) => {
       const table = `create table refunds (shop int, id int, primary key (shop, id), done bool default false, tries int default 0,
   lease timestamptz default '2000-01-01', updated_at timestamptz, paid int default 0, is_paid bool default false,
@@ -146,7 +146,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
   });
 
-  test("fails a worker whose lease expires when worker-stop is requested, and allows duplicates under at-least-once", async () => {
+  test("fails a worker whose lock expires during a requested worker-stop pause, but allows a duplicate under --guarantee at-least-once", async () => {
     const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);
@@ -168,7 +168,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=nothing", [], "The job changed no row"],
     ["QUEUE=elsewhere", ["--start-within", "20s"], "No worker took the job, which is waiting in letters"],
     ["STYLE=check", ["--workers", "1"], "No second worker took the job"],
-  ])("is UNKNOWN if nothing could be tested (%s %j)", async (variables, flags, reason) => {
+  ])("is UNKNOWN if the job changes no row, or if no worker or only one takes it (%s %j)", async (variables, flags, reason) => {
     const { exitCode, said } = await run(variables, [...ONLY, ...flags, ...WORKER]);
     expect([exitCode, said]).toEqual([2, expect.stringContaining(reason)]);
   });
@@ -234,7 +234,7 @@ describe("a job enqueued by an HTTP request", () => {
     ["STYLE=check", "wrong data"],
     ["STYLE=claim", "held"],
   ])(
-    "is listed separately from its request in the table of results per route (worker %s, grade '%s')",
+    "is listed separately from its request in the table of results per route (worker %s, verdict '%s')",
     async (variables, grade) => {
       const { routes, said } = await run(`QUEUE=bullmq ${variables}`, [...ONLY, "--tests", "node tests.mjs", ...ROLES]);
       expect(Object.fromEntries(routes.map((row) => [row.route, row.grade])), said).toEqual({

@@ -29,12 +29,12 @@ async function run(...flags) {
   return { failed, waits: stderr.match(/Waiting/g)?.length };
 }
 
-test("harness app waits only once for background repair before it fails three routes that leave partial writes", async () => {
+test("harness app fails three routes that leave partial writes, and waits only once to see whether the service repairs them in the background", async () => {
   expect(await run()).toEqual({ failed: ["POST /a", "POST /b", "POST /c"], waits: 1 });
 });
 
 test.each([100, 8000])(
-  "a route that completes its partial write after %i ms passes, while routes that never do so fail",
+  "harness app passes a route whose partial write is repaired in the background after %i ms, and fails routes without such a repair",
   async (ms) => {
     expect((await run("--env", `REPAIR_MS=${ms}`)).failed).toEqual(["POST /b", "POST /c"]);
   },

@@ -110,7 +110,7 @@ test("a search that ends before each action was tried is UNKNOWN", async () => {
   expect([exitCode, said]).toEqual([2, expect.stringContaining("several: transfer")]);
 });
 
-test("a 10,000-row table, whose changes are journaled, gives the same verdicts in virtual time and in a real replay", async () => {
+test("a race in a 10,000-row table is found in virtual time and reproduces on real processes, and the fixed service passes", async () => {
   const schema = `${readFileSync("test/fixtures/scenario/schema.sql")} INSERT INTO accounts (cents) SELECT generate_series(1, 10000);`;
   const { play, harness } = makeService({ "schema.sql": schema });
   expect((await play("add", ...VIRTUAL, ...FIXED)).exitCode).toBe(0);

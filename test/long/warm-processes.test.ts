@@ -4,7 +4,7 @@ import { describe, expect, test, vi } from "vitest";
 import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
 import { findPython } from "../support/interpreters.ts";
 
-test("a lock that expires while its holder is paused fails a scenario only if worker-stop is requested explicitly", async () => {
+test("a lock that expires while its holder is paused is reported as 'not guaranteed', and fails only if the worker-stop fault is requested", async () => {
   const { play } = makeService();
   const { exitCode, limits } = await play("locked", ...FIXED, "--skip-faults", "reset", "--skip-faults", "worker-kill");
   expect([exitCode, limits[0].message]).toEqual([0, expect.stringContaining("if a lease expires")]);
@@ -26,10 +26,10 @@ test("an action that depends on in-memory state is reported as not tested", asyn
 });
 
 test.each([
-  ["a reference", 3, "writes while idle (tags)"],
-  ["a schedule", 4, "One run changed tags"],
+  ["the sequential baseline", 3, "writes while idle (tags)"],
+  ["a test schedule", 4, "One run changed tags"],
 ])(
-  "a scenario passes with a note if a background timer writes during %s, and a one-time cache fill skips no test",
+  "a service whose background timer writes to the database during %s passes with a note, and no request is skipped",
   async (_, call, note) => {
     const flags = [...NO_FAULTS, "--workers", "1", "--env", `TIMER_AT_CALL=${call}`];
     const { exitCode, said, leftOut, warnings } = await makeService().play("busy", ...flags);
@@ -150,7 +150,7 @@ describe("harness app --tests", () => {
   const TESTS = ["--tests", "node tests.mjs", ...NO_FAULTS];
   const listGrades = ({ routes, said }) => routes?.map(({ route, grade }) => `${route}: ${grade}`) ?? said;
 
-  test("grades each route that writes, stores no credentials, and supports replay and per-route accept", async () => {
+  test("gives a verdict for each route that writes, stores no credentials, and supports replay and per-route accept", async () => {
     const { run, cwd, harness } = makeService();
     const result = await run(...TESTS);
     expect(listGrades(result)).toEqual([

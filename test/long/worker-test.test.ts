@@ -97,26 +97,26 @@ test("a worker that finishes its job after SIGTERM passes, even if an open conne
   expect(rows, text).toEqual([ONCE]);
 });
 
-test("the crash test records the steps of a job that sleeps after its call", async () => {
+test("the worker crash test finds the duplicate mail of a job that sleeps after calling its mail provider", async () => {
   const { rows, text } = await runMailer("plain slow", "--only-faults", "worker-kill");
   expect(rows, text).toEqual(["failed: repeated"]);
   expect(text).toContain("total");
 });
 
-test("a job in a queue that nobody checks for stalled jobs is lost, without a wait for a sweeper", async () => {
+test("if no process checks for stalled BullMQ jobs, a killed worker's job is reported as lost without waiting for a redelivery", async () => {
   const { rows, result, text } = await runMailer("plain key unguarded", "--only-faults", "worker-kill");
   expect(rows, text).toEqual(["failed: lost"]);
   expect(text).toContain("no process checked for stalled jobs");
   expect(result.crashSteps.steps.filter(({ waitedMs }) => waitedMs !== undefined)).toEqual([]);
 });
 
-test("a finding about a repeated follow-up job marks the line that adds it", async () => {
+test("if a retried job enqueues its follow-up job twice, the finding points to the source line that enqueues it", async () => {
   const { result, text } = await runMailer("enqueues nothing", "--only-faults", "worker-kill");
   const { place, firstLine, lines } = result.findings[0].story.source;
   expect(lines[Number(place.split(":")[1]) - firstLine], text).toContain('new Queue("elsewhere"');
 });
 
-test("a finding marks no line if two lines make the same call", async () => {
+test("a finding points to no source line if two lines of the worker make the same provider call", async () => {
   const { result, text } = await runMailer("plain twice", "--only-faults", "provider-error");
   expect(
     result.findings.map(({ story }) => story.source),
@@ -128,7 +128,7 @@ test.each([
   ["plain http", "redeliver,worker-kill", /Found.*Redelivered/, "1) Redelivered after it finished"],
   ["claim http", "worker-kill,provider-error", /Found: A job is lost/, "1) A job is lost if its worker crashes"],
 ])(
-  "the interrupted test of the worker '%s' reports the defect that it announced",
+  "if harness app is interrupted after it announces a defect in the worker '%s', its final report still includes that defect",
   async (traits, faults, at, title) => {
     const options = ["--bullmq", "mail", "--only-faults", `${faults},worker-terminate`];
     const { exitCode, text } = await runWorkerTest(options, `node mailer.mjs ${traits}`, at);
@@ -138,7 +138,7 @@ test.each([
 );
 
 test.each([["in virtual time", ["--virtual", "--only-faults", "worker-kill"]]])(
-  "a log line after the acknowledgement cannot show a loss %s",
+  "harness app is UNKNOWN %s if the log line given as --effect is printed only after the job's acknowledgement",
   async (_, options) => {
     const { result, text } = await runMailer("plain nothing", "--effect", "completed (.+)", ...options);
     expect(result.status, text).toBe("unknown");
@@ -184,7 +184,7 @@ test.runIf(python)("Celery passes with late acknowledgements, retries and an ide
 });
 
 test.runIf(findSidekiq())(
-  "a Sidekiq worker with an idempotency key does its job exactly once under every fault but a crash, which loses the job",
+  "a Sidekiq worker with an idempotency key does its job exactly once under every fault except a crash, which loses the job",
   async () => {
     const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
     expect(rows, text).toEqual([ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);

@@ -22,7 +22,7 @@ test("a crash that occurs only in virtual time is UNKNOWN and attributed to the 
   ]);
 });
 
-test("a crash in virtual time is UNKNOWN if a real rerun avoids it but then stops at an API that Holdfast does not support", async () => {
+test("a crash in virtual time is UNKNOWN if the confirming run on real processes does not crash, but is stopped by an unsupported API", async () => {
   const code = `const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");
     process.getBuiltinModule("child_process").execSync("true");`;
   const { status, properties } = await crashing(code);

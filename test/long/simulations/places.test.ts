@@ -112,7 +112,7 @@ await client.query("insert into orders values ($1)", ["@"]);`);
   expectOwnLines(read("timeline.txt"), "app.mjs", 10);
 });
 
-test("a counterexample with a delayed command names another process's write to the same key during the delay, and no other", async () => {
+test("if a Redis command's reply is delayed, the counterexample shows only those other processes' writes that changed its key meanwhile", async () => {
   const files = {
     "app.mjs": `${IOREDIS}\nawait redis.get("price");`,
     "other.mjs": numbered(`${IOREDIS}
