@@ -55,8 +55,8 @@ interface FaultDriverOptions {
   /** Set for the control run, which uses no lock. It is then no error if a fault's triggering lock command never arrives. */
   isControl?: boolean;
   /**
-   * If a timed fault ends late, as on a busy machine, those planned after it are delayed as well. A worker that is paused
-   * directly after a Redis pause has had no time to take a job, so its pause would test nothing.
+   * Whether to delay later faults when a timed fault ends late, as on a busy machine. Otherwise a worker could be paused directly
+   * after a Redis pause, before it has taken a job, and its pause would test nothing.
    */
   keepsGaps?: boolean;
   /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
@@ -74,7 +74,7 @@ interface Waiting {
 
 /** How long the load waits for the initial faults to be injected. An injection can block if another fault has paused its server. */
 const INITIAL_LIMIT_MS = 1_000;
-/** The share of a planned gap between faults that `keepsGaps` preserves. The rest absorbs delays, so that they do not add up. */
+/** With `keepsGaps`, the fraction of the planned gap between two faults that is kept. It is below 1, so that delays do not add up. */
 const KEPT_GAP_SHARE = 0.75;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
@@ -85,7 +85,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const begun = new Set<PlannedFault>();
   const injections = new Map<PlannedFault, Promise<void>>();
   const healings = new Map<PlannedFault, Promise<void>>();
-  /** Each fault's whole course. It resolves with the time at which it ended, in ms since the load began. */
+  /** For each fault, a promise that resolves when the fault is over, with its end time in ms since the load began. */
   const running = new Map<PlannedFault, Promise<number>>();
   const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
   const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
@@ -182,7 +182,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (!signal.aborted) await injectAndHeal(fault);
   }
 
-  /** Waits until every fault that was planned to end before `atMs` has been over for most of the planned gap. */
+  /** Delays the fault planned at `atMs`, until most of its planned gap has passed since each earlier fault actually ended. */
   async function awaitPlannedGaps(atMs: number): Promise<void> {
     for (const [{ trigger, forMs }, ended] of running) {
       const gapMs = trigger.kind === "at" && forMs !== undefined ? atMs - trigger.atMs - forMs : 0;
@@ -243,8 +243,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       const entry = waiting.get(line.faultId);
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
-      // For a worker fault, the worker itself counts up to the nth event. For other faults, the events of all workers are counted
-      // here.
+      // Start the fault at its nth trigger event. A targeted worker counts for itself, and reports only that event. For other faults,
+      // the events of all workers are counted here.
       if (entry.aimsAtWorkers || entry.seen === entry.fault.trigger.nth) entry.fire();
       return true;
     },
@@ -318,7 +318,7 @@ function armedTrigger(
   const event = trigger.event as TriggerEvent;
   if (!aimsAtWorkers) return { faultId: fault.id, event, nth: 0, stopHere: false };
   if (!fault.targets.includes(`worker:${worker}`)) return undefined;
-  // The worker stops itself at the event, so that nothing further happens before a stop or a kill takes effect.
+  // For an immediate pause or kill, the worker suspends itself at the trigger event, so that it does nothing more before the fault.
   const stopHere = (effects.worker === "stopped" || effects.worker === "killed") && trigger.afterMs === 0;
   return { faultId: fault.id, event, nth: trigger.nth, stopHere };
 }

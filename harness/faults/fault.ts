@@ -105,7 +105,9 @@ export interface ProcessFaultDefinition extends FaultWithEffects {
    * fail early.
    */
   needsCommand?: readonly [string, ...string[]];
-  /** True: Holdfast's own connection can still change TTLs while this server fault lasts. */
+  /**
+   * Whether Holdfast's admin connection can still change TTLs during this server fault, which `testRedis` needs to advance its clock.
+   */
   leavesTtlsWritable?: boolean;
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
 }

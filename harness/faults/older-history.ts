@@ -11,8 +11,8 @@ export async function readHistoryOfAnyVersion(folder: string): Promise<StoredHis
 }
 
 /**
- * Adds the effects of faults to a history of an older version, which did not record them.
- * @throws UsageError for a fault that this version does not have: its effects are not known, so the run cannot be judged
+ * Fills in `effects`, such as "the worker is stopped", on the fault events of a history from a release that did not record them.
+ * @throws UsageError for a fault that this version does not know, because the run cannot be checked without its effects
  */
 function addMissingEffects(events: readonly HistoryEvent[], folder: string): void {
   for (const { op, detail } of events) {

@@ -68,8 +68,8 @@ const defaultProfile: FaultProfile = {
     const { cycleMs, every } = cycles(roundMs, CYCLE_MS + extraMs);
     const usualMs = cycleMs - extraMs;
     const scale = roundMs < this.minRoundMs ? roundMs / CYCLE_MS : 1;
-    // Stop the worker after the Redis pause, because during the pause it would hold no new jobs. The two overlap only in cycles under
-    // 5 s.
+    // Pause the worker after the Redis pause, because it cannot take a new job while Redis is paused. The two pauses overlap only if
+    // the faults repeat more often than every 5 s.
     const stopAt = rounded(extraMs + catchUpMs * scale + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
     return [
       sizedFaults.jitter.write(jitter),

@@ -9,7 +9,7 @@ import { redisFailover, redisKill, redisLoading, redisPowerLoss, redisRestart } 
 import { redisBusy, redisClientPause, redisPause, redisSleep, redisSlow } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
 
-/** The faults of servers. `harness/simulation/servers/server-faults.ts` defines how each fault is simulated. */
+/** The faults that act on Redis servers. `harness/simulation/servers/server-faults.ts` defines how each is simulated. */
 export const serverFaults = {
   "redis-pause": redisPause,
   "redis-kill": redisKill,
@@ -60,7 +60,7 @@ export function definitionOf(name: string): FaultDefinition {
   return fault;
 }
 
-/** The commands that a user's server must allow for these faults. */
+/** Lists the Redis commands, such as CONFIG, that an external server must allow so that these faults can be injected. */
 export const commandsOfFaults = (faults: readonly { name: string }[]): NeededCommand[] =>
   Object.values(serverFaults).flatMap(({ name, needsCommand: words }) =>
     words && faults.some((fault) => fault.name === name) ? { by: `the fault ${name}`, words } : [],

@@ -9,7 +9,7 @@ export class TakeoverDetector {
   private readonly fault: PlannedFault;
   private readonly triggerId: string;
   private readonly takenOver = new AbortController();
-  /** The event that started the fault, if it waited for one. */
+  /** The worker event that triggered the fault. Undefined if the fault has no such trigger, or has not started. */
   private start: TriggerLine | undefined;
 
   constructor(fault: PlannedFault) {

@@ -5,7 +5,7 @@ import type { WORKER_EVENTS } from "../contracts/fault.ts";
 export interface ArmedTrigger {
   faultId: string;
   event: TriggerEvent;
-  /** Report the nth event, counted in this worker. 0: report every event. */
+  /** Which occurrence of the event to report, counted within this worker. 0 means every occurrence. */
   nth: number;
   /** Whether the worker sends itself SIGSTOP at the event, so that nothing runs before the fault takes effect. */
   stopHere: boolean;
@@ -27,14 +27,14 @@ export interface TriggerLine {
   stopsHere: boolean;
 }
 
-/** The pipe on which a worker reports to the orchestrator an event that a fault waits for. */
+/** The file descriptor of the pipe on which a worker tells the main process about events that trigger faults. */
 const TRIGGER_DESCRIPTOR = 3;
 
 export const reportToOrchestrator = (line: string): void => {
   writeSync(TRIGGER_DESCRIPTOR, line);
 };
 
-/** Counts events, and reports to the orchestrator, synchronously, those that a fault waits for. */
+/** Runs in a worker: counts events such as lock grants, and synchronously reports those that trigger a fault to the main process. */
 export interface Triggers {
   arm(triggers: readonly ArmedTrigger[]): void;
   /**

@@ -8,7 +8,7 @@ import type { ClockChange } from "./fault.ts";
  */
 export interface WallClock extends Clock {
   change(change: ClockChange): void;
-  /** Puts the true `Date` back. */
+  /** Restores the original global `Date`. */
   uninstall(): void;
 }
 

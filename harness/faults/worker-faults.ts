@@ -47,7 +47,7 @@ export const workerBlock = workerFault({
   },
 });
 
-/** Kills a worker. Its locks stay until their TTL ends. Its jobs are done when the queue delivers them again. */
+/** Kills a worker. Its locks remain until their TTLs expire, and its jobs wait until the queue redelivers them. */
 export const workerKill = workerFault({
   name: "worker-kill",
   summary: "The worker process is killed (SIGKILL), and a new one replaces it",
@@ -126,7 +126,7 @@ export const workerSlow = workerFault({
   },
 });
 
-/** The earliest of several times, ns: a fault with several targets begins with the first of them. */
+/** Returns the earliest of several times in ns. A fault with several targets counts as starting when it hits the first one. */
 function earliest(timesNs: readonly bigint[]): bigint {
   const [first] = [...timesNs].sort((a, b) => (a < b ? -1 : 1));
   if (first === undefined) throw new Error("cannot record the time of a fault that has no target");

@@ -78,7 +78,7 @@ export interface FaultPlan {
   profile?: string | undefined;
 }
 
-/** One entry of a plan, its values in canonical units. */
+/** One entry of a fault plan, with its parameters converted to canonical units such as ms and bytes. */
 interface FaultSpec {
   fault: FaultDescription;
   parameters: FaultParameters;
@@ -428,7 +428,7 @@ function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Oc
 }
 
 function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number, { roundMs, rounds }: PlanContext) {
-  // The round must last at least 1 ms beyond the fault's start, even if the fault has no duration.
+  // For the error message, compute the round length that the fault needs: at least 1 ms past its start, even if it has no duration.
   const neededMs = Math.ceil(Math.max(startMs + Math.max(lastsMs, 0), startMs + 1));
   return planError(
     tokens.timing,

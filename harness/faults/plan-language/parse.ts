@@ -36,11 +36,11 @@ export interface Source {
   text: string;
 }
 
-/** A word or value of a plan, without its quotes, and its place in the source. */
+/** A word or value in a fault plan's text, without its quotes, and its position in that text. */
 export interface Token {
   text: string;
   source: Source;
-  /** Offsets into the text of the source; `end` is excluded. */
+  /** The token's start and end offsets in the source text. `end` is exclusive. */
   start: number;
   end: number;
 }
@@ -167,7 +167,7 @@ export function unquote(written: string): string {
   return text.slice(1, -1).replace(/\\(.)/gs, "$1");
 }
 
-/** Writes a value so that the parser reads the same text. */
+/** Quotes a fault parameter's value if it has characters that the plan parser treats specially, so that it parses back unchanged. */
 export const quoteIfNeeded = (text: string): string =>
   /^[^\s,()'"#=\\]+$/.test(text) ? text : `"${text.replace(/["\\]/g, "\\$&")}"`;
 
@@ -190,7 +190,7 @@ export function planError(token: Token, message: string): UsageError {
 
 const shownColumns = 100;
 
-/** Reads the value of a token. A `UnitError` becomes an error that points at the token. */
+/** Parses a token's text with `read`. A `UnitError` is rethrown as an error that points at the token's position in the fault plan. */
 export function readToken<Value>(token: Token, read: (text: string) => Value): Value {
   try {
     return read(token.text);
@@ -220,7 +220,7 @@ export interface TargetTerm {
   isDrawn: boolean;
 }
 
-/** Reads targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Refuses what does not exist. */
+/** Parses fault targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Rejects targets that the run lacks. */
 export function readTargets(token: Token, fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
   return token.text.split("+").map((written) => readTerm(written.trim(), token, fault, counts));
 }
@@ -389,7 +389,7 @@ export function readParameter(parameter: FaultParameter, text: string): number |
 
 const readDefaults = new WeakMap<FaultParameter, number | string>();
 
-/** The default of a parameter in its canonical unit. Undefined: it has none. */
+/** Returns a fault parameter's default in its canonical unit, such as ms or bytes, or undefined if it has no default. */
 export function defaultOf(parameter: FaultParameter): number | string | undefined {
   if (parameter.default === undefined) return undefined;
   if (!readDefaults.has(parameter)) readDefaults.set(parameter, readParameter(parameter, parameter.default));

@@ -105,6 +105,6 @@ function tokenOf(node: Node, source: Source, text?: string): Token {
   );
 }
 
-/** Numbers stay as they are written: 1.50 does not become 1.5. */
+/** Returns a YAML scalar as text. Numbers are copied from the source as written, so that 1.50 does not become 1.5. */
 const scalarText = (value: unknown, source: Source, start: number, end: number): string =>
   typeof value === "string" ? value : source.text.slice(start, end).trim();

@@ -8,7 +8,7 @@ import { defaultOf, type FaultEntry, findFault, planError, readToken, type Token
 export interface RandomFaults {
   kind: "random";
   count: number;
-  /** The faults that can be drawn. */
+  /** The kinds of fault from which `random(...)` chooses. */
   of: readonly FaultDescription[];
   /** The maximum duration of a random fault. Defaults to a third of the round. */
   longestMs: number | undefined;
@@ -99,7 +99,7 @@ function drawParameters({ parameters }: FaultDescription, random: RandomStream):
   const drawn: Record<string, number | string> = {};
   for (const [name, parameter] of Object.entries(parameters)) {
     const preset = defaultOf(parameter);
-    // With a delay of 0 the fault would do nothing.
+    // Replace a default duration of 0 with a random one, because a fault with a delay of 0 would do nothing.
     if (preset === 0 && parameter.type === "duration") drawn[name] = drawValue(parameter, random);
     else if (preset !== undefined) drawn[name] = preset;
     else if (parameter.required) drawn[name] = drawValue(parameter, random);

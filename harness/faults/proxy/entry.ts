@@ -53,7 +53,7 @@ function ignoreRefusal(change: () => void): void {
   try {
     change();
   } catch {
-    // Not allowed, or not Linux.
+    // The priority change is not permitted, or this is not Linux. The proxy also works at its normal priority.
   }
 }
 

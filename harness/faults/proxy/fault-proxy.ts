@@ -16,7 +16,7 @@ interface FaultProxyOptions {
   seed: number;
 }
 
-/** Starts the proxy in a process of its own. */
+/** Starts the fault proxy in a child process. */
 export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): Promise<FaultProxy> {
   const proxy = new FaultProxy(
     startNodeChild("harness/faults/proxy/entry.js", {
@@ -106,7 +106,7 @@ export class FaultProxy
     return this.channel.call("stats", options);
   }
 
-  /** Ends the process, and with it every connection. */
+  /** Ends the proxy's process, which closes all proxied connections. */
   async close(): Promise<void> {
     this.isClosing = true;
     if (this.child.exitCode !== null || this.child.signalCode !== null) return;

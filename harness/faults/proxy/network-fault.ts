@@ -115,7 +115,7 @@ export const directionParameter = (fallback: "requests" | "replies" | "both"): F
   default: fallback,
 });
 
-/** Makes a value for each direction that the parameter `direction` names. */
+/** Calls `make` once for each direction that a fault's `direction` parameter selects: requests, replies or both. */
 export function inDirections<Value>(parameters: FaultParameters, make: () => Value): Partial<Record<Direction, Value>> {
   const direction = parameters.direction as Direction | "both";
   const directions: Direction[] = direction === "both" ? ["requests", "replies"] : [direction];
@@ -147,7 +147,7 @@ export interface CommandHit {
   atNs: bigint;
 }
 
-/** A fault may affect every command of a long run, so the history gets only the first ones. */
+/** Limits how many affected commands the history records per fault, because a fault may affect every command of a long run. */
 const MAX_RECORDED_HITS = 1_000;
 
 /** A fault that is currently active in the proxy. It applies to both existing and future matching connections. */

@@ -32,7 +32,7 @@ export interface NodeOptions {
    * the system cannot tell. Processes outside the run are refused.
    */
   sharedIn?: string;
-  /** Whether `replied` is called for each command that comes through this listener. */
+  /** Whether the proxy reports each command on this listener, with its reply, through the `replied` event. */
   reportsCommands?: boolean;
   /** Wraps each accepted socket before it is proxied, for example to terminate TLS. */
   unwrap?: ((client: Socket, source: string) => Socket) | undefined;
@@ -274,8 +274,8 @@ export class ProxyCore {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
     const owner = ofAddress === UNKNOWN_SOURCE ? node.owners?.findSource(ports) : undefined;
-    // If the listener has no fixed `source`, accept processes that lack the run's environment label, because
-    // replicas and sentinels connect there too.
+    // Do not reject a process from outside the run if the listener has no fixed `source`. Replicas and sentinels connect to such
+    // listeners too, and lack the environment variable that labels the run's programs.
     const ofProcess = owner === FOREIGN_SOURCE && node.source === undefined ? undefined : owner;
     const source =
       ofProcess ?? node.source ?? (ofAddress === UNKNOWN_SOURCE ? node.defaultSource : undefined) ?? ofAddress;

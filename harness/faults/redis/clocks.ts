@@ -6,7 +6,7 @@ import type { RedisServer } from "../../redis/server.ts";
 import { nowNs, targetsIn } from "../fault.ts";
 import { ownServers, redisFault, WITHOUT_CLUSTER, whileWritable } from "./servers.ts";
 
-/** Changes the TTLs on a server as a step of its wall clock would. `TIME` and stream ids do not change. */
+/** Simulates a jump of a Redis server's wall clock by changing its keys' TTLs. `TIME` and stream ids are unaffected. */
 export const redisClock = redisFault({
   name: "redis-clock",
   aliases: ["clock-jump"],
@@ -34,7 +34,7 @@ export const redisClock = redisFault({
   },
 });
 
-/** Changes the wall clock of the server process by libfaketime. `TIME`, stream ids and TTLs all go by it. */
+/** Changes a Redis server's wall clock through libfaketime, which affects `TIME`, stream ids and TTLs. */
 export const redisFaketime = redisFault({
   name: "redis-faketime",
   aliases: ["faketime"],
@@ -102,7 +102,7 @@ async function offsetOf(admin: RedisServer["admin"]): Promise<number> {
   return Number(seconds) * 1_000 + Number(micros) / 1_000 - (askedMs + Date.now()) / 2;
 }
 
-/** How long ago the process started, ms. The kernel gives it in hundredths of a second: proc(5). */
+/** Returns the time since a server's process started, in ms. The kernel reports it in hundredths of a second: see proc(5). */
 function ageMs({ pid }: RedisServer): number {
   const [uptime] = readFileSync("/proc/uptime", "utf8").split(" ");
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8")

@@ -37,7 +37,7 @@ export const redisScriptFlush = redisFault({
   },
 });
 
-/** Leaves the server too little memory. With a `volatile-*` policy it evicts keys that have a TTL, as locks do. */
+/** Lowers Redis's memory limit so that it evicts keys. A `volatile-*` policy evicts keys that have a TTL, which includes lock keys. */
 export const redisEviction = redisFault({
   name: "redis-eviction",
   aliases: ["eviction"],

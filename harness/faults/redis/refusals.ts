@@ -21,7 +21,7 @@ import {
 
 // Faults by which a running server answers writes, or new connections, with an error.
 
-/** Leaves the server too little memory under the policy `noeviction`. It refuses commands that may need memory. */
+/** Lowers Redis's memory limit under the policy `noeviction`, so that it rejects commands that may need memory. */
 export const redisOom = redisFault({
   name: "redis-oom",
   summary: "The server is out of memory, cannot evict keys, and refuses writes with -OOM",
@@ -51,8 +51,8 @@ export const redisMisconf = redisFault({
   async inject(system, fault) {
     const servers = ownServers(system, fault);
     const admins = servers.map(({ admin }) => admin);
-    // The order matters: a replica must ignore disk errors throughout, and `changeConfig` sets the first directive
-    // first and restores it last.
+    // List the replicas' setting first. `changeConfig` then applies it first and restores it last, so that no replica exits because of
+    // a disk error during the fault.
     const restore = await changeConfig(admins, {
       ...replicasIgnoreDiskErrors(servers),
       "stop-writes-on-bgsave-error": "yes",
@@ -190,7 +190,7 @@ export const redisReadOnly = redisFault({
   },
 });
 
-/** Lowers the limit of connections below the number of clients. Open connections stay; new ones get an error. */
+/** Lowers Redis's `maxclients` below the current number of clients. Open connections stay open, and new ones get an error. */
 export const redisMaxclients = redisFault({
   name: "redis-maxclients",
   aliases: ["maxclients"],

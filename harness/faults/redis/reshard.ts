@@ -35,7 +35,7 @@ export const redisReshard = redisFault({
     );
     const primaries = system.nodes.filter((_, index) => roles[index] === "master");
     const sources = targetsIn(system.nodes, fault).filter((node) => primaries.includes(node));
-    // All slots are chosen first, so that none moves twice.
+    // Choose the slots of all source nodes before migrating any, so that no slot is migrated twice.
     const chosen = await Promise.all(sources.map((node) => findUsedSlots(node, Number(fault.parameters.slots))));
     for (const [index, from] of sources.entries()) {
       const to = primaries[(primaries.indexOf(from) + 1) % primaries.length]!;

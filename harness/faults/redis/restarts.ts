@@ -136,8 +136,8 @@ const MARGIN = 2;
 const LOADING_LIMIT_MS = 10_000;
 
 /**
- * Restarts a server that has much to load. It answers every command with -LOADING. The directive `key-load-delay`, which
- * Redis has for its own tests, makes the loading slow.
+ * Restarts a Redis server and slows down the loading of its data, during which it rejects commands with -LOADING. The fault adds
+ * filler keys, and sets `key-load-delay`, a directive meant for Redis's own tests.
  */
 export const redisLoading = redisFault({
   name: "redis-loading",
@@ -152,7 +152,7 @@ export const redisLoading = redisFault({
   async inject(system, fault) {
     const forMs = fault.forMs ?? 1_000;
     const servers = ownServers(system, fault);
-    // Before Redis 7.0 this directive is unknown, and a server that is given it does not start.
+    // Fail early if a server lacks this directive, as before Redis 7.0, because restarting it with an unknown directive would fail.
     await Promise.all(servers.map(({ admin }) => readDirective(admin, ANSWERS_WHILE_LOADING)));
     const keys = Math.max(MIN_KEYS, Math.ceil(forMs / 20));
     await Promise.all(servers.map((server) => addFiller(server, keys)));

@@ -100,7 +100,7 @@ export async function startPersistence({ name, admin }: RedisServer): Promise<vo
   }
 }
 
-/** Turns the append-only file off, as the servers of a run have it by default. */
+/** Turns the append-only file off, which is the default for the Redis servers that Holdfast starts. */
 export async function stopPersistence({ admin }: RedisServer): Promise<void> {
   await admin.config("SET", "appendonly", "no");
   await admin.config("REWRITE");

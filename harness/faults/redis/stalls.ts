@@ -24,7 +24,7 @@ export const redisPause = redisFault({
   },
 });
 
-/** How long one CLIENT PAUSE ALL lasts, ms. */
+/** The duration of each short CLIENT PAUSE ALL, in ms. The fault `redis-client-pause` chains these to make a long pause. */
 const PAUSE_MS = 250;
 /** The next CLIENT PAUSE is sent this long before the last one ends, ms. */
 const PAUSE_OVERLAP_MS = 50;
@@ -71,7 +71,7 @@ export const redisClientPause = redisFault({
   },
 });
 
-/** DEBUG SLEEP: one command that takes long. Every client waits until it ends. It cannot be ended early. */
+/** Blocks Redis with DEBUG SLEEP, like one very slow command. All clients wait, and the fault cannot be healed early. */
 export const redisSleep = redisFault({
   name: "redis-sleep",
   summary: "DEBUG SLEEP: the server is busy with one long command, and every client waits for it to end",
@@ -182,7 +182,7 @@ export const redisBusy = redisFault({
         await Promise.all(admins.map((admin) => admin.script("KILL")));
         const atNs = nowNs();
         for (const runner of runners) runner.disconnect();
-        // The script ends a moment after the reply to SCRIPT KILL.
+        // Wait until Redis stops answering -BUSY, because the script ends only shortly after the reply to SCRIPT KILL.
         await Promise.all(admins.map((admin) => waitUntilBusy(admin, false)));
         await restore();
         return atNs;

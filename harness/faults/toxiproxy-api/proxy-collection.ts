@@ -4,7 +4,7 @@ import type { NetworkFault } from "../proxy/network-fault.ts";
 import type { NodeOptions } from "../proxy/proxy-core.ts";
 import { ApiError, type Attributes, badRequest, type Stream, type ToxicType, toxicTypeNamed } from "./toxic-types.ts";
 
-/** The functions of the fault proxy that the API needs. */
+/** The methods of the fault proxy that the Toxiproxy-compatible API calls. */
 interface ProxyDriver {
   addNode(node: NodeOptions): Promise<{ host: string; port: number }>;
   removeNode(name: string): Promise<void>;

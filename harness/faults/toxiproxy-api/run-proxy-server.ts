@@ -26,7 +26,7 @@ interface ProxyServerOptions {
 export interface ProxyServer {
   /** The address of the API: `http://127.0.0.1:8474`. */
   url: string;
-  /** Listen addresses of the proxies of the configuration. */
+  /** The proxies that were created from the `config` file, with their listen addresses. */
   proxies: readonly { name: string; listen: string; upstream: string }[];
   /** Resolves if the proxy's process ends before `close` is called. */
   died: Promise<Error>;

@@ -22,7 +22,9 @@ interface Toxic {
   attributes: Record<string, number>;
 }
 
-/** A fault in the terms of a Toxiproxy server: toxics on some nodes, or disabled nodes. */
+/**
+ * A network fault translated for a Toxiproxy server: the toxics to add to some nodes' proxies, or whether to disable those proxies.
+ */
 interface Translation {
   nodes: readonly string[];
   toxics: readonly Toxic[];
@@ -216,7 +218,7 @@ function cutOff(parameters: FaultParameters, name: string): ReturnType<Translate
   return { toxics: toxicsIn(parameters, "timeout", { timeout: 0 }) };
 }
 
-/** One toxic for each direction that the parameter `direction` names. */
+/** Builds one Toxiproxy toxic for each direction that a fault's `direction` parameter selects: requests, replies or both. */
 function toxicsIn(parameters: FaultParameters, type: string, attributes: Record<string, number>): Toxic[] {
   const { requests, replies } = inDirections(parameters, () => ({ type, attributes }));
   const toxics: Toxic[] = [];

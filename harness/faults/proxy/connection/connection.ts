@@ -133,7 +133,7 @@ export class Connection {
     }
   }
 
-  /** Whether a fault is still attached to this connection, or has left it half-open. */
+  /** Whether the fault with this id is still attached to this connection, or has left it half-open. */
   isMarkedBy(faultId: string): boolean {
     return this.silencedBy?.id === faultId || this.faults.some(({ fault }) => fault.id === faultId);
   }

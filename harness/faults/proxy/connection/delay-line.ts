@@ -118,7 +118,7 @@ export class WriteQueue implements DelayedWriter {
       hasWritten = true;
       if (write.bytes) {
         nowMs = performance.now();
-        // A write is never due before the writes in front of it.
+        // Writes are ordered, so measure this write's lateness from its own due time or its predecessor's, whichever is later.
         this.lastDueMs = Math.max(this.lastDueMs, atMs);
         if (atMs > write.queuedAtMs) this.delayLine.errors?.record(nowMs - this.lastDueMs);
         this.write(write.bytes);
@@ -148,9 +148,9 @@ export class WriteQueue implements DelayedWriter {
   }
 }
 
-/** Something that has bytes to write at a later time. */
+/** A write queue as `DelayLine` sees it: it holds delayed bytes, and must be woken when they are due. */
 interface DelayedWriter {
-  /** When the delay line will wake this writer. Infinity: no time is set. */
+  /** When `DelayLine` will next call `writeDue`, or Infinity if no call is scheduled. */
   wakeAtMs: number;
   writeDue(nowMs: number): void;
 }
@@ -164,7 +164,7 @@ type StartTimer = (onTime: (nowMs: number) => void) => ExactTimer;
 
 /** Wakes every delayed writer at its time. One timer serves all of them. */
 export class DelayLine {
-  /** Collects statistics on delay accuracy, if wanted. */
+  /** A histogram of how late the delayed writes were. Undefined if these statistics are not collected. */
   readonly errors: DelayErrors | undefined;
   private readonly queue = new TinyQueue<{ atMs: number; writer: DelayedWriter }>([], (a, b) => a.atMs - b.atMs);
   private readonly timer: ExactTimer;

@@ -43,7 +43,7 @@ export abstract class Flow {
   readonly queue: WriteQueue;
   /** How long a fault delays forwarding the end of the stream (FIN). */
   closeDelayMs = 0;
-  /** The source has ended its stream. */
+  /** Whether the socket that is being read has ended its stream (FIN). */
   hasEnded = false;
   protected readonly connection: FlowOwner;
   private readonly source: Socket;
@@ -312,7 +312,7 @@ export class RequestFlow extends Flow {
         this.replaceFrame(frame);
         this.answer(kind, onRequest.action.bytes, onRequest.fault);
         if (pendingReplies.keepsRequests) this.reportRefusal(frame, onRequest.action.bytes);
-        // The command is dropped and will get no reply, so fire any trigger that was waiting for that reply now.
+        // The proxy answered this command itself, so Redis will never reply. Fire any fault trigger that was waiting for that reply.
         for (const { fault, action } of replyFaults ?? [])
           if (action.kind === "delay-reply" && !fault.isOver) action.onArrival?.();
         return false;
@@ -473,7 +473,8 @@ export class ReplyFlow extends Flow {
     }
     let longest: { fault: ReplyFault["fault"]; ms: number } | undefined;
     for (const { fault, action } of faults) {
-      // These are replies to commands that the proxy itself sent, so drop or replace them even if the fault has ended.
+      // Drop or replace the reply to a command that the proxy itself sent, even if the fault has ended, because the client did not ask
+      // for it.
       if (action.kind === "drop-reply") {
         this.replaceFrame(frame);
         return false;

@@ -35,7 +35,7 @@ interface PendingReply {
 export class PendingReplies {
   /** The number of pending replies that a fault affects or that the proxy generated. At 0, replies can be forwarded as they arrive. */
   special = 0;
-  /** Replies can no longer be matched to their commands. */
+  /** Set once the proxy can no longer tell which command a reply belongs to. */
   isLost = false;
   inTransaction = false;
 
@@ -46,7 +46,9 @@ export class PendingReplies {
   private head = 0;
   private isReplyOff = false;
   private skipsNextReply = false;
-  /** The transaction has a command such as SUBSCRIBE. After its EXEC, replies cannot be matched to their commands. */
+  /**
+   * Whether the open transaction contains a command such as SUBSCRIBE, so that replies after its EXEC cannot be matched to commands.
+   */
   private transactionLosesTrack = false;
   private isResp3 = false;
   private isMonitoring = false;
@@ -128,8 +130,8 @@ export class PendingReplies {
       }
     }
     if (next === undefined) {
-      // A server that refuses or closes a connection sends an error unasked. Any other reply without a command is a
-      // mismatch.
+      // No command is waiting for this reply. That is normal for the error with which Redis refuses or closes a connection. Anything
+      // else means that the proxy has lost track of the replies.
       if (type !== minus && this.hasSentCommands) this.isLost = true;
       return undefined;
     }

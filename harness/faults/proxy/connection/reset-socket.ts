@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 
-/** Sends a TCP RST. Node refuses that for a Unix socket and for TLS, so those are closed at once. */
+/** Aborts a connection with a TCP RST. Node cannot do that for Unix sockets or TLS, so those are destroyed instead. */
 export function resetSocket(socket: Socket): void {
   try {
     socket.resetAndDestroy();

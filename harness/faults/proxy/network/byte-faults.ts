@@ -70,7 +70,7 @@ function limited(bytesPerMs: number): Shaper {
   return (bytes, dueMs, pass) => {
     for (let at = 0; at < bytes.length; at += sliceBytes) {
       const slice = bytes.subarray(at, at + sliceBytes);
-      // A slice arrives when its last byte has been sent.
+      // Deliver each slice at the time when a link of this bandwidth would have finished sending it.
       freeAtMs = Math.max(freeAtMs, dueMs) + slice.length / bytesPerMs;
       pass(slice, freeAtMs);
     }

@@ -203,8 +203,8 @@ export const duplicate = commandFault({
 });
 
 /**
- * Declares a fault's effects only if its delay is long. The checks tolerate failures during declared effects, which a short delay does
- * not justify.
+ * Returns `effects`, such as an interrupted link, only for a long delay. The property checks excuse failures during a fault's effects,
+ * and a short delay is no excuse.
  */
 const effectsIfLongDelay = (delayMs: number, effects: FaultEffects): FaultEffects =>
   delayMs >= longLatencyMs ? effects : {};
@@ -341,7 +341,7 @@ function setsExpiry({ name, words, scriptText }: Command): boolean {
   return readExpiry(name, words.slice(1).map(String)) !== undefined;
 }
 
-/** With NX a command acquires a lock and does not extend it. */
+/** Whether a command or script sets its key only if it is absent (NX). Such a command acquires a lock, and is not a renewal. */
 function onlyIfAbsent(command: Command): boolean {
   if (command.name === "SET") return command.hasWord("NX");
   return /['"]nx['"]|setnx/i.test(command.scriptText ?? "");

@@ -34,7 +34,7 @@ export class Command {
     );
   }
 
-  /** The Lua text of an EVAL, or of an EVALSHA whose script passed the proxy before. */
+  /** The Lua source of an EVAL, or of an EVALSHA whose script the proxy has seen earlier. */
   get scriptText(): string | undefined {
     const first = this.words[1]?.toString("latin1");
     if (first === undefined) return undefined;
@@ -47,8 +47,8 @@ export class Command {
 }
 
 /**
- * The Lua scripts that passed the proxy, by their SHA1. All connections share them, since a script that one client
- * loads is run by others.
+ * A cache of the Lua scripts that the proxy has seen, by SHA1, for looking up EVALSHA calls. All connections share it, because a
+ * script that one client loads may be run by others.
  */
 export class KnownScripts {
   private readonly textBySha = new Map<string, string>();
@@ -81,7 +81,7 @@ export function renamedRequest(frame: Buffer, name: string): Buffer {
   return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...parts]);
 }
 
-/** The name and the arguments of a request, as slices of the frame. An argument that was cut off is left out. */
+/** Splits a RESP request into its command name and arguments, as slices of the frame. A truncated argument is omitted. */
 export function requestArguments(frame: Buffer): Buffer[] {
   return frame[0] === asterisk ? bulkArguments(frame) : inlineArguments(frame);
 }

@@ -7,10 +7,10 @@ export class Frame {
   chunk: Buffer = noBytes;
   start = 0;
   end = 0;
-  /** The parts in earlier chunks, in order. Complete only if the framer keeps whole frames. */
+  /** The frame's bytes from earlier chunks, in order. Unless `keepsWholeFrames` is set, a large frame's bytes are incomplete. */
   earlierParts: Buffer[] = [];
 
-  /** The frame in one piece. Unless the framer keeps whole frames, a large one may lack its middle. */
+  /** The frame's bytes as one buffer. Unless `keepsWholeFrames` is set, the middle of a large frame may be missing. */
   get bytes(): Buffer {
     const last = this.chunk.subarray(this.start, this.end);
     return this.earlierParts.length === 0 ? last : Buffer.concat([...this.earlierParts, last]);
@@ -28,9 +28,9 @@ export abstract class Framer {
   keepsWholeFrames = false;
   /** Set once the stream cannot be parsed as RESP. No further frames are reported. */
   hasGivenUp = false;
-  /** A frame has begun and not ended. */
+  /** Whether the bytes scanned so far end inside a frame. */
   isMidFrame = false;
-  /** The number that is being read: a length or a count. */
+  /** The value of the digits read so far in a RESP header: a string's length or an element count. */
   protected number = 0;
   protected isNegative = false;
   protected isNumberRead = false;
@@ -65,7 +65,7 @@ export abstract class Framer {
     this.isNumberRead = false;
   }
 
-  /** Reads digits and returns where it stopped. `isNumberRead` tells whether the line has ended. */
+  /** Parses the digits of a RESP header into `number`, and returns the next offset. Sets `isNumberRead` at the end of the line. */
   protected readNumber(chunk: Buffer, from: number): number {
     let at = from;
     while (at < chunk.length) {
@@ -90,7 +90,7 @@ export abstract class Framer {
     return from + length;
   }
 
-  /** The current frame ends at `end`, and the next one begins there. */
+  /** Reports the frame that ends at the offset `end`, and starts the next frame there. */
   protected endFrame(end: number): void {
     const { frame } = this;
     frame.end = end;
@@ -268,7 +268,7 @@ export class ReplyFramer extends Framer {
       const isPairs = this.type === percent || this.type === bar;
       this.valuesLeft += isPairs ? 2 * this.number : this.number;
     }
-    // An attribute comes before a value, and does not count as a value.
+    // A RESP3 attribute (`|`) only annotates the value that follows it, so it does not count as a value.
     if (this.type === bar) this.state = ReplyState.type;
     else this.endValue(at);
   }
@@ -281,7 +281,7 @@ export class ReplyFramer extends Framer {
   }
 }
 
-/** Status lines and integers are short. Up to a few dozen bytes a loop is faster than the native search. */
+/** Finds the end of a RESP status or integer line. These are short, and up to a few dozen bytes a loop beats the native search. */
 function endOfLine(chunk: Buffer, from: number): number {
   const near = Math.min(from + 48, chunk.length);
   for (let at = from; at < near; at++) if (chunk[at] === newline) return at;
