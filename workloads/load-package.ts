@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import type { PackageSource } from "../harness/contracts/crdt-adapter.ts";
 import type { NeededPackage } from "../harness/contracts/module-ref.ts";
 
-/** A package, or one file of it. */
+/** An npm package to load, or one file inside it. */
 export interface WantedPackage extends NeededPackage {
   /** A file inside the package, such as `/dist/als.js`, to load something that the main module does not export. */
   file?: string;
@@ -86,8 +86,8 @@ function tryResolve(require: NodeJS.Require, specifier: string): string | undefi
 }
 
 /**
- * The `main` file of a package. It is needed for packages whose export condition `development` names sources that they
- * do not ship.
+ * Returns the `main` file in a package's package.json. This fallback is for packages whose `development` export condition points to
+ * source files that they do not ship.
  */
 function mainFile(require: NodeJS.Require, specifier: string): string | undefined {
   const manifest = tryResolve(require, `${specifier}/package.json`);

@@ -18,7 +18,7 @@ interface Answer {
   readonly text: string;
 }
 
-/** Both regions and the link between them. */
+/** The state of a CRDT lesson's scene: its two regions, and whether the network link between them is up. */
 interface LabStage<State> {
   readonly fra: RegionStage<State>;
   readonly cai: RegionStage<State>;
@@ -34,7 +34,7 @@ interface SceneStep<State> {
   readonly act?: (stage: LabStage<State>) => LabStage<State>;
 }
 
-/** One line of a region's column. */
+/** One labelled value in the terminal column that shows a region's state. */
 export interface Line {
   readonly label: string;
   readonly value: string;
@@ -56,13 +56,13 @@ export interface Scene<State = unknown> {
   readonly moral: string;
 }
 
-/** What a region shows at a step. */
+/** A region's displayed state after one step of a lesson scene. */
 export interface RegionSnapshot {
   readonly wallMs: number;
   readonly lines: readonly Line[];
   /** The labels of the lines that changed in this step. */
   readonly changed: readonly string[];
-  /** True: the wall clock changed in this step. */
+  /** Whether the region's wall clock changed in this step. */
   readonly clockMoved: boolean;
   readonly answer?: Answer | undefined;
 }
@@ -148,7 +148,7 @@ function withoutAnswers<State>({ fra, cai, link }: LabStage<State>): LabStage<St
 /** Computes a region's next state, optionally paired with a response to display. */
 type Change<State> = (region: RegionStage<State>) => State | readonly [State, Answer];
 
-/** A step in which one region does something by itself. */
+/** Builds a lesson step in which one region changes its own state, without sending a message. */
 export function at<State>(region: LabRegion, say: string, change: Change<State>, why?: string): SceneStep<State> {
   return step(say, why, (stage) => ({ ...stage, [region]: changed(stage[region], change(stage[region])) }));
 }
@@ -164,7 +164,7 @@ export function send<State>(
   return step(say, why, (stage) => ({ ...stage, [to]: changed(stage[to], receive(stage[to], stage[from].state)) }));
 }
 
-/** A step in which both regions send each other what they have, at the same moment. */
+/** Builds a lesson step in which both regions send each other their state simultaneously. */
 export function cross<State>(
   say: string,
   receive: (receiver: RegionStage<State>, sent: State) => State,

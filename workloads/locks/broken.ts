@@ -88,7 +88,7 @@ export default {
    */
   "broken-wall-clock": broken({
     scripts: {
-      /** Replaces an expired value, if the key still has it. ARGV: old value, new value. */
+      /** A Lua compare-and-set that takes over an expired lock, unless its value has changed. ARGV: old value, new value. */
       takeOver: {
         lua: `if redis.call("get", KEYS[1]) == ARGV[1] then redis.call("set", KEYS[1], ARGV[2]) return 1 else return 0 end`,
         numberOfKeys: 1,
@@ -260,7 +260,7 @@ return 1`,
 
   /** Deliberate bug: waiters retry only when a release is published, which never happens if the holder dies or the key expires. */
   "broken-waits-for-release": broken({
-    // Declare a short wait limit, because this lock claims to retry as soon as the key is free.
+    // Calls count as hanging after 2 s, because this lock claims to retry as soon as the key is free.
     capabilities: { budgetMs: 2_000 },
     scripts: {
       /** Deletes the key if it is the caller's, and notifies the waiters. ARGV: token, channel. */

@@ -64,7 +64,7 @@ interface Renewals {
    * @param askedAtMs when acquire was called. The lease lasts at least one TTL from then
    */
   begin(hold: RenewedHold, options: { askedAtMs: number; everyMs: number }): void;
-  /** Stops renewing. A renewal in flight may still reach the server, but before any later command. */
+  /** Stops renewing a lock. A renewal already sent may still reach Redis, but before any later command, such as the release. */
   end(token: string): void;
   endAll(): void;
   onLost(listener: LostListener): void;

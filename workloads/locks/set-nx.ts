@@ -31,7 +31,7 @@ export interface SetNx<Names extends string = never> {
   client: WithScripts<Names | OwnerScripts>;
   /** Maps a lock's name to its prefixed Redis key. */
   redisKey(key: string): string;
-  /** `SET key token PX ttl NX`, released by its owner only, never renewed. */
+  /** The plain lock: it acquires with `SET key token PX ttl NX`, checks the owner on release, and is never renewed. */
   setNx: Lock;
 }
 
@@ -93,7 +93,7 @@ const setNxFenced: LockModule = {
       acquireFenced: { lua: ACQUIRE_FENCED, numberOfKeys: 2 },
       releaseIfOwner: { lua: RELEASE_IF_OWNER, numberOfKeys: 1 },
     });
-    // The braces put both keys into one hash slot, as a script on Redis Cluster would need it.
+    // The braces are a hash tag. They put the lock key and its counter in one slot, which a script on Redis Cluster requires.
     const lockKey = (key: string) => `${context.keyPrefix}lock:{${key}}`;
     const counterKey = (key: string) => `${context.keyPrefix}fence:{${key}}`;
     return {

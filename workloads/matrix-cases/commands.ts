@@ -278,7 +278,7 @@ interface Forgotten {
   summary: string;
   fault: string;
   parameters?: readonly string[];
-  /** The duration of the job during which the fault happens, ms. */
+  /** The duration of the second job, during which Redis loses its script cache, in ms. */
   forMs: number;
 }
 

@@ -1,5 +1,5 @@
-// Trials that break connections during an acquire, while a lock is held, and during a release. They are for locks that cannot run in
-// virtual time.
+// Scenarios that break Redis connections during an acquire, while a lock is held, and during a release. They are for locks that cannot
+// run in virtual time.
 import {
   LONGEST_OUTAGE_MS,
   type ReachCondition,

@@ -1,4 +1,4 @@
-// Trials that race two jobs within one process, for locks that cannot run in virtual time. The proxy only delays one reply, which
+// Scenarios that race two jobs within one process, for locks that cannot run in virtual time. The proxy only delays one reply, which
 // widens a race window that normally lasts microseconds.
 import type { ReachCondition, Scenario, ScenarioJob } from "../../harness/contracts/scenario.ts";
 import { callsOf, windowsOf } from "./reach.ts";
@@ -20,8 +20,8 @@ const HOLD = { atMs: 400, forMs: 750 };
 const FIRST_JOB = { acquire: { atMs: 550, forMs: 50 }, release: { atMs: 0, forMs: 550 } };
 const SECOND_JOB = { atMs: 850, forMs: 700 };
 /**
- * Two more jobs on the same key in each step. The first must be refused if SECOND_JOB holds the lock. The last shows whether a key was
- * left behind.
+ * Two jobs that check the lock after each race. The first must be refused if SECOND_JOB holds the lock. The second shows whether the
+ * race left a key behind in Redis.
  */
 const LATER_JOBS = [
   { atMs: 1_350, forMs: 20 },

@@ -212,8 +212,8 @@ export const shortLease: Scenario = {
     ...quick,
     workers: 4,
     ttlMs: 1_000,
-    // The 300 ms jobs normally end before their first renewal. Only the paused worker renews, when it resumes, and it must not extend
-    // the next holder's lock.
+    // Renew every 400 ms, so that the 300 ms jobs normally end before a renewal. Only the paused worker then renews, when it resumes,
+    // and it must not extend the next holder's lock.
     renewEveryMs: 400,
     load: { jobs: shortLeaseJobs },
     faults: [

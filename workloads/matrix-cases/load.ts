@@ -19,7 +19,7 @@ export const article: Scenario = {
     visibilityMs: 2_000,
     queueOn: "lock",
     load: { perMinute: 1_200, time: { kind: "lognormal", p50Ms: 650, p99Ms: 4_000, maxMs: 3_000 } },
-    // The default faults. The worker is paused after Redis has resumed, for longer than the queue's visibility timeout.
+    // The scenario's version of the default faults. The worker's pause follows Redis's, and outlasts the queue's visibility timeout.
     faults: [
       "jitter(base=0.2ms, p99=1.5ms)",
       "redis-pause(at=600ms, for=2s)",

@@ -160,7 +160,7 @@ export const faultHappened = (fault: string): ReachCondition => ({
   reached: (round) => windowsOf(round, fault).length > 0,
 });
 
-/** A span of time, ns since the start of the run. */
+/** A time interval, in ns since the start of the run. */
 interface Window {
   startNs: number;
   endNs: number;
@@ -176,7 +176,7 @@ type FaultWindow = Window & Pick<FaultDetail, "hits">;
  */
 export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // At the end of a round, every lasting fault is healed. So a fault without a heal event was instant.
+  // Lasting faults are healed when the round ends. If the round got that far, a fault without a heal event was instantaneous.
   const healed = events.some(({ op, outcome }) => op === "round" && outcome === "healed");
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, detail, error, atNs } of events) {
@@ -232,7 +232,7 @@ export function holdWindowsOf({ events }: ArmRound): HoldWindow[] {
   return holds;
 }
 
-/** One call of the lock, from call to return. A call that never returned lasts to the end. */
+/** The interval of one lock call, such as an acquire. A call that never returned lasts until the end of the round. */
 interface Call extends Window {
   worker: number;
   key: string;

@@ -74,7 +74,7 @@ const unlessSearched = (scenario: Scenario): Scenario => ({
       : (needsRedis(lock) ?? scenario.notApplicable?.(lock)),
 });
 
-/** The scenarios that `harness lock` runs as trials. */
+/** The scenarios that `harness lock` runs as trials: separate tests of one failure situation each. */
 export const trialScenarios: readonly Scenario[] = [
   ...[...connectionTrials, ...interleavedTrials].map(unlessSearched),
   contention,

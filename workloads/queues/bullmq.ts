@@ -270,7 +270,7 @@ const QUEUE_NAME = "jobs";
 /** BullMQ's usual key prefix, nested under the run's prefix. */
 const bullmqPrefix = (keyPrefix: string) => `${keyPrefix}bull`;
 
-/** BullMQ's default: how often a job may stall. */
+/** BullMQ's default for how many times a job may stall before it fails. */
 const MAX_STALLED_COUNT = 1;
 
 const optionSchema = z.strictObject({

@@ -171,7 +171,7 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
   }
 
   /**
-   * The first commands of a client are slow, and would delay the first jobs. So dummy jobs go to another stream first.
+   * Sends dummy jobs to a separate stream first, because a Redis client's first commands are slow and would delay real jobs.
    */
   async function warmUp(): Promise<void> {
     const elsewhere = `${stream}:warm-up`;
@@ -208,7 +208,7 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
       xdel = 0,
       xlen = 0,
     }) {
-      // Count the queue's script calls by the one command that is unique to each of its three scripts.
+      // Derive the number of the queue's Lua script calls: each of its three scripts runs one command that the others do not.
       const scripts = xautoclaim + xclaim + xack;
       return 2 * scripts + xadd + xreadgroup + xpending + xdel + xlen;
     },

@@ -30,7 +30,7 @@ function run(int $call, string $name, int $ttlMs): void
 
 function serve(): void
 {
-    // Without this, PHP gives up a read that has waited for default_socket_timeout.
+    // Disable the read timeout on stdin. Otherwise PHP stops waiting for Holdfast's next message after default_socket_timeout.
     stream_set_timeout(STDIN, -1);
     report('ready');
     $fibers = [];

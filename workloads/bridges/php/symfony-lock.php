@@ -1,5 +1,5 @@
 <?php
-// With Composer, require vendor/autoload.php. This is the path of Debian's php-symfony-lock.
+// This autoloader path is for Debian's php-symfony-lock package. With Composer, require vendor/autoload.php instead.
 require 'Symfony/Component/Lock/autoload.php';
 
 use Symfony\Component\Lock\{LockFactory, Store\RedisStore};

@@ -10,7 +10,7 @@ interface Item {
 
 interface Items {
   readonly items: readonly Item[];
-  /** Ids of erased items. */
+  /** The ids of the list items that were erased. */
   readonly erased: readonly string[];
 }
 

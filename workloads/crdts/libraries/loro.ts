@@ -35,13 +35,13 @@ interface LoroSaved {
   readonly snapshot: Uint8Array;
   /** Updates that are buffered for missing dependencies. They are saved separately, because Loro's snapshots omit them. */
   readonly pending: Uint8Array | undefined;
-  /** Loro's local operation counter after each of this replica's test operations. */
+  /** For each local test operation, the value of Loro's own operation counter after it. */
   readonly ends: readonly number[];
 }
 
 type Context = ReplicaContext<LoroSaved>;
 
-/** The origin of changes that the undo manager ignores. */
+/** A Loro commit origin that the undo manager is told to ignore. It marks tree operations, so that they are never undone. */
 const NOT_UNDONE = "not-undone";
 
 /** The special values to test. NaN is excluded, because Loro's JSON encodings turn it into null. */

@@ -18,7 +18,7 @@ export function decodeState(text: string): unknown {
 /** The key prefix that marks an encoded non-JSON value. It is doubled in user keys that start with it, to avoid ambiguity. */
 const MARK = "$";
 
-/** Whether JSON keeps the value unchanged. This is true of most states, and checking is cheaper than copying. */
+/** Whether a value survives a JSON round trip unchanged. Most CRDT states do, and checking is cheaper than making an escaped copy. */
 function isPlain(value: unknown): boolean {
   switch (typeof value) {
     case "string":
@@ -90,7 +90,7 @@ function unescapeScalar(kind: string, text: unknown): unknown {
   throw new TypeError(`The escape ${kind} is unknown: the text was not written by encodeState.`);
 }
 
-/** A plain assignment to `__proto__` would change the prototype instead. */
+/** Sets an own property, even one named `__proto__`, for which a plain assignment would change the prototype instead. */
 function define(object: Record<string, unknown>, key: string, value: unknown): void {
   if (key === "__proto__")
     Object.defineProperty(object, key, { value, enumerable: true, configurable: true, writable: true });

@@ -35,7 +35,7 @@ export interface Delta<Change> {
 export interface DeltaState<State, Change> {
   readonly state: State;
   readonly version: VersionVector;
-  /** The local and the received changes, in the order in which they were joined. */
+  /** All local and received deltas, in the order in which this replica applied them. */
   readonly log: readonly Delta<Change>[];
 }
 
@@ -44,7 +44,7 @@ export interface DeltaType<State, Change> {
   readonly empty: State;
   /** Applies a delta to a state whose version vector is `version`. */
   join(state: State, version: VersionVector, change: Change): State;
-  /** Combines two changes into one. */
+  /** Combines two consecutive deltas into one. */
   joinChanges(earlier: Change, later: Change): Change;
   /** Merges two whole states. */
   joinStates(ours: State, ourVersion: VersionVector, theirs: State, theirVersion: VersionVector): State;
@@ -149,7 +149,7 @@ export interface ByDelta<State, Change> {
   name: string;
   fields: readonly Field[];
   delta: DeltaType<State, Change>;
-  /** The change that a local operation makes. */
+  /** Returns the delta that a local operation produces. */
   change(whole: DeltaState<State, Change>, operation: Operation, region: string): Change;
   show(state: State): unknown;
 }

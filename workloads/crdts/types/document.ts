@@ -9,7 +9,7 @@ import { addToCounter, counterValue, emptyCounter, mergeCounters, type PnCounter
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 import type { Tag } from "./version-vector.ts";
 
-/** One row as a CRDT: its fields, counters and sets, each of which merges by itself. */
+/** A database row as a CRDT: its fields, counters and sets, each of which is merged independently. */
 export interface Document {
   readonly fields: SortedMap<Register>;
   readonly counters: SortedMap<PnCounter>;
@@ -195,7 +195,7 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     return undefined;
   }
 
-  /** Each part is cached separately, because most operations change only one part. */
+  /** Returns the visible value. Fields, counters and sets are cached separately, because most operations change only one of them. */
   value(): unknown {
     const { document, shown } = this;
     if (document === shown && this.shownValue !== undefined) return this.shownValue;

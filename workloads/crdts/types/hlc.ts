@@ -53,12 +53,12 @@ export class ClockDriftError extends Error {
 }
 
 interface HybridLogicalClockOptions {
-  /** The region's id. Unique, and never used again by a region that lost its state. */
+  /** The id of the region that owns this clock. It must be unique, and a region that has lost its state must not reuse it. */
   node: string;
   clock: Clock;
   /** How far a remote timestamp may be ahead of the local wall clock. Defaults to 60,000 ms. */
   maxDriftMs?: number;
-  /** The last timestamp before a restart, so that no old one is issued again. */
+  /** The clock's last timestamp before a restart. Restoring it keeps the clock from issuing a timestamp twice. */
   saved?: { l: number; c: number };
 }
 

@@ -19,7 +19,7 @@ import { type PureType, pureAdapter } from "./pure-adapter.ts";
 export interface Register<Value = unknown> {
   readonly value: Value | undefined;
   readonly timestamp: Timestamp;
-  /** True: the last write was a deletion, and `value` is undefined. */
+  /** Whether the register's last write was a deletion, in which case `value` is undefined. */
   readonly deleted: boolean;
 }
 

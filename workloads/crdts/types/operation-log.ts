@@ -44,7 +44,7 @@ export interface OperationState<State, Payload> {
   readonly pending: readonly LoggedOperation<Payload>[];
 }
 
-/** The effect of an operation on the state. Concurrent operations have the same effect in either order. */
+/** Applies an operation to a CRDT's state. Concurrent operations must give the same result in either order. */
 export type Effect<State, Payload> = (state: State, payload: Payload, tag: Tag) => State;
 
 export function emptyOperationState<State, Payload>(state: State): OperationState<State, Payload> {

@@ -64,7 +64,7 @@ function mergeMemberships(a: Membership, b: Membership): Membership {
   return { live, removed };
 }
 
-/** `unionTags` returns `a` itself if `b` adds nothing. With equal lengths, both then have the same tags. */
+/** Whether two tag lists are equal. `unionTags` returns `a` itself if `b` is a subset, and a subset of the same length is equal. */
 function sameTags(a: Tags, b: Tags): boolean {
   return a === b || (a.length === b.length && unionTags(a, b) === a);
 }

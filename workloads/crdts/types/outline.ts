@@ -45,7 +45,7 @@ const TRASH = "(erased)";
 
 export const outlineRules: OutlineRules = {
   toUndo: (log, region) => newestOf(log.filter((entry) => entry.region === region)),
-  /** Each item shows at the position of its last insert or move. */
+  /** A list item appears only at the position of its latest insert or move, so concurrent moves cannot duplicate it. */
   takenPlaces: (placed) => new Map(placed.map((entry) => [entry.value, idOf(entry)])).values(),
   mayHaveParent(node, parent, parents) {
     for (let above: string | undefined = parent; above !== undefined; above = parents.get(above)) {
@@ -55,7 +55,7 @@ export const outlineRules: OutlineRules = {
   },
 };
 
-/** The newest entry that can be undone and has not been undone yet. */
+/** Returns the newest operation in the log that can be undone and has not been undone yet. */
 export function newestOf(log: readonly Entry[]): Entry | undefined {
   const undone = undoneIn(log);
   return log.findLast((entry) => entry.kind !== "undo" && entry.field !== "folders" && !undone.has(idOf(entry)));
@@ -92,7 +92,7 @@ function showNotes(outline: Outline): Map<string, unknown> {
   return notes;
 }
 
-/** Applies the moves in the order of the log. Every replica skips the same moves: those that would make a cycle. */
+/** Builds the folder tree by replaying its moves in log order. All replicas skip the same moves: those that would form a cycle. */
 function showFolders(outline: Outline, { mayHaveParent }: OutlineRules): [string, string][] {
   const parents = new Map<string, string>();
   for (const { kind, value, below } of inForce(outline, "folders")) {

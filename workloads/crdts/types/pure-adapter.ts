@@ -26,7 +26,7 @@ export interface PureType<State extends object, Message = State, Version = unkno
   underGaps?: "applied" | "buffered" | "partial";
   exportsPending?: boolean;
   survives?: readonly Loss[];
-  /** For a type with `stamp`: the drift limit of its hybrid logical clock, and how to read the sender's stamp from a message. */
+  /** For a CRDT with a hybrid logical clock: its drift limit, and how to read the sender's timestamp from a message. */
   hlc?: { maxDriftMs: number; messageStamp(message: Message): Stamp | undefined };
   broken?: Mutant;
   initial(context: PureContext): State;

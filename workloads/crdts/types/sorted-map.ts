@@ -31,7 +31,7 @@ export function mapHas<Value>(map: SortedMap<Value>, key: string): boolean {
   return indexOf(map.keys, key) >= 0;
 }
 
-/** The map with `key` set to `value`; the same map if it already holds this very value. */
+/** Returns a copy of the map with `key` set to `value`, or the map itself if it already has that exact value. */
 export function mapWith<Value>(map: SortedMap<Value>, key: string, value: Value): SortedMap<Value> {
   const index = indexOf(map.keys, key);
   if (index >= 0 && Object.is(map.values[index], value)) return map;
@@ -51,7 +51,7 @@ export function mapWith<Value>(map: SortedMap<Value>, key: string, value: Value)
   return { keys, values };
 }
 
-/** The map without `key`; the same map if it is not in it. */
+/** Returns a copy of the map without `key`, or the map itself if it lacks that key. */
 export function mapWithout<Value>(map: SortedMap<Value>, key: string): SortedMap<Value> {
   const index = indexOf(map.keys, key);
   if (index < 0) return map;
@@ -63,8 +63,8 @@ export function mapEntries<Value>(map: SortedMap<Value>): [string, Value][] {
 }
 
 /**
- * Takes every key of both maps. If both have a key, `merge` gives its value. Returns `a` itself when the result is
- * `a`, else `b` itself when the result is `b`, so that it is quick to see that nothing has changed.
+ * Merges two maps, calling `merge` for keys that both have. If the result equals `a`, or else `b`, that object itself is returned, so
+ * that callers can detect "no change" by comparing references.
  */
 export function mergeMaps<Value>(
   a: SortedMap<Value>,

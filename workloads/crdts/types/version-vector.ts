@@ -19,7 +19,7 @@ export function covers(version: VersionVector, { region, sequence }: Tag): boole
   return sequence <= sequenceOf(version, region);
 }
 
-/** The version that also covers this operation, and all earlier operations of its region. */
+/** Advances a version vector to include the operation `tag`, and with it all earlier operations of the same region. */
 export function withTag(version: VersionVector, tag: Tag): VersionVector {
   return covers(version, tag) ? version : mapWith(version, tag.region, tag.sequence);
 }
@@ -41,7 +41,7 @@ export function dominates(a: VersionVector, b: VersionVector): boolean {
   return true;
 }
 
-/** The operations that all these versions cover. For an empty list: the empty version. */
+/** Returns the version vector of the operations that all given vectors include. For an empty list, that is the empty vector. */
 export function commonVersion(versions: readonly VersionVector[]): VersionVector {
   const [first, ...rest] = versions;
   if (first === undefined) return emptyVersion();
@@ -80,7 +80,7 @@ export function hasTag(tags: Tags, tag: Tag): boolean {
   return false;
 }
 
-/** All tags of either side. Returns `a` or `b` itself if that is the union. */
+/** Returns the union of two tag lists, as `a` or `b` itself if that already contains all the tags. */
 export function unionTags(a: Tags, b: Tags): Tags {
   if (a === b || b.length === 0) return a;
   if (a.length === 0) return b;
@@ -99,7 +99,7 @@ export function unionTags(a: Tags, b: Tags): Tags {
   return union.length === b.length ? b : union;
 }
 
-/** The tags of `a` that are not in `b`. Returns `a` itself if there is none in common. */
+/** Returns the tags of `a` that are not in `b`, as `a` itself if the two have no tag in common. */
 export function withoutTags(a: Tags, b: Tags): Tags {
   if (a.length === 0 || b.length === 0) return a;
   const kept = a.filter((tag) => !hasTag(b, tag));

@@ -78,7 +78,7 @@ const redislockCapabilities: LockCapabilities = {
   commandTimeout: "none",
 };
 
-/** redislock 1.3.0 with the callback client redis 3, which has no time limit for a command. */
+/** The adapter for redislock 1.3.0. It uses the callback-based client node-redis 3, which has no command timeout. */
 const redislock: LockModule = {
   capabilities: redislockCapabilities,
   changedDefaults: lockObjectChanges,

@@ -30,7 +30,7 @@ export interface NodeCall {
 /** A recording of the Redis calls that a lock library makes during one acquire, extend or release. */
 export interface NodeTape {
   calls: NodeCall[];
-  /** The first error of each node, in the order of the nodes. */
+  /** Returns the first recorded error of each Redis node, in node order. */
   errors(): NodeError[];
   /** Runs a lock operation and records its Redis calls, including replies that arrive after it has returned. */
   record<Value>(operation: () => Promise<Value>): Promise<Value>;
@@ -253,7 +253,7 @@ export type Grant = Extract<AcquireOutcome, { outcome: "granted" }>;
 /** A library whose `using` runs a routine, renews the lock meanwhile, and aborts the routine's signal when that fails. */
 interface UsingLibrary<Handle, Locker> extends Pick<Lock, "capabilities" | "redisKeys" | "close"> {
   tape(): NodeTape;
-  /** The library's object that has `acquire` and `using`. */
+  /** Returns the library's lock object for a key, on which `acquire` and `using` are called. */
   lockFor(key: string, ttlMs: number): Locker;
   using(
     locker: Locker,
@@ -280,7 +280,7 @@ export function usingLock<Handle, Locker extends { acquire(...args: never[]): Pr
     acquire(key, ttlMs) {
       const locker = library.lockFor(key, ttlMs);
       const tape = library.tape();
-      // `using` does not give the token to its routine. So the token is taken from the acquire that `using` calls.
+      // The library's `using` does not pass the lock's token to its callback, so capture it from the `acquire` that `using` calls.
       let handle: Handle | undefined;
       const observed = Object.assign(Object.create(locker) as Locker, {
         acquire: async (...args: never[]) => {
@@ -324,7 +324,7 @@ export function usingLock<Handle, Locker extends { acquire(...args: never[]): Pr
   };
 }
 
-/** Waits for the promise, but not longer than this. A later error is ignored. */
+/** Waits for a promise for at most `limitMs`. If it rejects after that, the error is ignored. */
 export async function atMost(limitMs: number, promise: Promise<unknown>): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   const limit = new Promise<void>((resolve) => {

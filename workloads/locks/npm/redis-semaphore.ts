@@ -85,7 +85,7 @@ interface Made {
   name: string;
   capabilities: LockCapabilities;
   makeMutex: (nodes: IoredisNodes, key: string, options: LockOptions) => SemaphoreMutex;
-  /** Makes the outcome of an acquire that returned `false`. */
+  /** Classifies an acquire for which the library returned `false`, from the Redis nodes' recorded replies. */
   refusal: (nodes: IoredisNodes, tape: NodeTape) => AcquireOutcome;
 }
 

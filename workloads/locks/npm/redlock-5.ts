@@ -81,7 +81,7 @@ const usingChanges: readonly ChangedDefault[] = [
   },
 ];
 
-/** redlock 5, and @sesamecare-oss/redlock, which was forked from it. */
+/** The lock adapters for redlock 5 and its fork @sesamecare-oss/redlock. */
 export default {
   "redlock-5": manual("redlock-5", npmPackages.redlock5, makeRedlock5),
   "redlock-5-using": using("redlock-5-using", npmPackages.redlock5, makeRedlock5),

@@ -7,7 +7,7 @@ const simulation = (VERSION: string) =>
     const sent: string[] = [];
     let requests = 0;
     sim.service("mail.example", ({ url, headers }) => {
-      // The first request fails, so that its job is retried.
+      // The mail provider's stub fails its first request, so that BullMQ retries that job.
       if (++requests === 1) return new Response(null, { status: 503 });
       const id = url.split("/").at(-1)!;
       if (!headers.has("idempotency-key") || !sent.includes(id)) sent.push(id);
@@ -26,7 +26,7 @@ const simulation = (VERSION: string) =>
     await sim.run("8s");
     await sim.settle("20s");
     assert.ok(sent.includes("welcome"), "the welcome mail was never sent");
-    // Check the next scheduled run instead of counting digests: a worker whose clock was ahead may have sent them early.
+    // Check that the digest job is still scheduled. Counting digests would not work: a worker with a fast clock may send them early.
     const { next = 0 } = (await queue.getJobScheduler("digest")) ?? {};
     assert.ok(next > Date.now() - 1_000, "the scheduler has stopped");
   });

@@ -21,7 +21,7 @@ const worker = new Worker("mail", process.env.VERSION === "broken" ? sendUnlessN
   connection: { url: process.env.REDIS_URL! },
   lockDuration: 3_000,
   stalledInterval: 3_000,
-  // By default, a job fails for good when it stalls a second time.
+  // Raise BullMQ's limit on stalls, because by default a job fails permanently the second time that it stalls.
   maxStalledCount: 10,
 });
 worker.on("error", () => {});

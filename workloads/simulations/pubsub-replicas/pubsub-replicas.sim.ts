@@ -4,7 +4,7 @@ import { defineSimulation } from "holdfast";
 const simulation = (VERSION: string) =>
   defineSimulation(async (sim) => {
     const { processes } = sim.spawn("./replica.ts", { count: 3, env: { VERSION } });
-    // A replica reports its value whenever it changes, and begins at 0 after a restart.
+    // Returns a replica's current counter value: the last one that it reported since its latest restart, or else 0.
     const shownBy = ({ name }: { name: string }): number => {
       const startMs = sim.exits.findLast(({ process }) => process === name)?.atMs ?? -1;
       return sim.messages.findLast(({ process, atMs }) => process === name && atMs > startMs)?.data ?? 0;
