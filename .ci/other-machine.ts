@@ -2,7 +2,7 @@
 //   other-machine.ts mac [ARGUMENT...]   `npm test` with one loopback address and a linked temporary folder, as on macOS
 //   other-machine.ts                     the tests that look for Redis, with one on the PATH only if this machine has none
 import { execFileSync, spawnSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findRedis } from "../harness/redis/find.ts";
@@ -73,7 +73,12 @@ try {
       "test/unit/harness/lock/worker/lock-worker.test.ts",
       "test/long/redis-find.test.ts",
     ]);
-    run(["test/gate/cli.test.ts"], "-t", "nothing can be made|could not be written");
+    const file = "test/gate/cli.test.ts";
+    const titles = ["an --out folder that cannot be created", "failures to write output"];
+    // Vitest passes if a filter selects no test.
+    for (const title of titles)
+      if (!readFileSync(file, "utf8").includes(title)) throw new Error(`${file} has no test "${title}".`);
+    run([file], "-t", titles.join("|"));
   }
 } finally {
   rmSync(folder, { recursive: true, force: true });
