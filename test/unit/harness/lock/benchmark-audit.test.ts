@@ -31,7 +31,7 @@ test.each([
   ["SET NX", SET_NX],
   ["a lock with a fencing counter for each key", { writes: 3, keys: 1 }],
   ["a lock that does not use Redis", { writes: 0, keys: 0 }],
-])("%s passes the benchmark's comparison of lock calls with Redis's write and key counts", async (_, single) => {
+])("the lock benchmark's cross-check of its calls against Redis's write and key counts passes for %s", async (_, single) => {
   const { cycles, finish } = await audited(single);
   cycles(10_000);
   expect(await finish()).toBeUndefined();
@@ -59,7 +59,7 @@ test("a benchmark in which keys remain after their release reports release under
   ]);
 });
 
-test("the benchmark does not count a key left by a failed acquire as a failed release", async () => {
+test("the lock benchmark does not count a key left by a failed acquire as a failed release", async () => {
   const { counts, finish } = await audited(SET_NX);
   for (const name of ["acquires", "writes", "keys"]) counts[name] += 5;
   expect(await finish()).toBeUndefined();

@@ -48,7 +48,7 @@ describe("throughput", () => {
   );
 
   test.each([1.5, 17, 170])(
-    "the throughput benchmark's time slices with and without the lock do not count each other's jobs if a locked job takes %d ms",
+    "the throughput benchmark attributes each job correctly to its alternating periods with and without the lock (locked jobs take %d ms)",
     (lockedMs) => {
       const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
       const schedule = { startNs: 0, sliceNs: chooseTimeSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
@@ -59,7 +59,7 @@ describe("throughput", () => {
     },
   );
 
-  test("the throughput benchmark fails if jobs with the lock outlast the time slices meant for jobs without it", () => {
+  test("the throughput benchmark throws if jobs with the lock are so slow that they run into the periods measured without the lock", () => {
     const schedule = { startNs: 0, sliceNs: 1e9, pairs: 4 };
     expect(() => assertJobsFitTimeSlices(runJobs(schedule, 100), schedule)).not.toThrow();
     expect(() => assertJobsFitTimeSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");
@@ -85,7 +85,7 @@ describe("latency", () => {
     );
   }
 
-  test("the latency of acquires that were due during a stall includes their wait to be sent", async () => {
+  test("the latency benchmark times an acquire from when it was due, so a stall that delays sending it counts as latency", async () => {
     const { count, p50Ms } = summariseLatencyFromDueTime(await callThroughStall(1e9), 10).acquire;
     expect([count, p50Ms]).toEqual([10, expect.closeTo(150, 0)]);
   });
@@ -102,7 +102,7 @@ describe("latency", () => {
     expect(summariseLockLatencies(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
   });
 
-  test("the latency benchmark injects only jitter that spans the whole round, and removes its time limit", () => {
+  test("the latency benchmark keeps only the jitter faults that span a whole round, and leaves them on for the whole benchmark", () => {
     const jitter = { name: "latency", trigger: { kind: "at", atMs: 0 } };
     expect(
       selectPermanentJitterFaults(
@@ -118,7 +118,7 @@ describe("latency", () => {
   test.each([
     [30, 15],
     [3_000, 300],
-  ])("a lock with a capacity of %d calls/s is measured at %d calls/s", (capacity, expected) => {
+  ])("the latency benchmark chooses a call rate well below the lock's capacity (capacity %d calls/s: %d calls/s)", (capacity, expected) => {
     const cycles = Array.from({ length: 60 }, (_, index) => ({ dueNs: 0, endedNs: ((index + 1) * 1e9) / capacity }));
     expect(chooseCallsPerSecond([cycles, []])).toBeCloseTo(expected);
   });

@@ -130,14 +130,14 @@ describe("an extra failure test (trial) of a lock", () => {
     ]);
   });
 
-  test("a job that outlives its lease is a violation in the main rounds, which use the run's own TTL", () => {
+  test("a job that outlives its lease is a violation in a lock run's main rounds, which use the TTL that the user configured", () => {
     const { findings, trials: judged } = judge(overdue, { round: 1 });
     expect(findings).toMatchObject([{ check: "exclusion", class: "expired hold" }]);
     expect(judged).toEqual([]);
   });
 });
 
-describe("an unchecked DEL", () => {
+describe("a lock release that uses DEL without an owner check", () => {
   const deletesItsOwn = [...execution(first), command(11.5, "SET k1 t1 NX PX 1000"), command(104.5, "DEL k1")];
 
   test("a DEL without an owner check is a warning if it did no harm", () => {

@@ -10,7 +10,7 @@ function recorded() {
   return { log, triggers };
 }
 
-test("a fault trigger reports the nth event once", () => {
+test("a worker triggers a fault that waits for the nth event exactly once, at that event", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f1", event: "grant", nth: 2, stopHere: false }]);
   for (const atNs of [1, 2, 3]) triggers.happened("grant", atNs);
@@ -18,21 +18,21 @@ test("a fault trigger reports the nth event once", () => {
   expect(log).toEqual(['{"faultId":"f1","event":"grant","atNs":2,"stopsHere":false}']);
 });
 
-test("a fault trigger with nth 0 reports every event", () => {
+test("a worker triggers a fault at every matching event if the fault's nth is 0", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f1", event: "effect", nth: 0, stopHere: false }]);
   for (const atNs of [1, 2]) triggers.happened("effect", atNs);
   expect(log).toHaveLength(2);
 });
 
-test("a worker reports a trigger event before it pauses itself", () => {
+test("a worker that must pause itself at an event reports that event before it pauses", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f7", event: "grant", nth: 1, stopHere: true }]);
   triggers.happened("grant", 10);
   expect(log).toEqual(['{"faultId":"f7","event":"grant","atNs":10,"stopsHere":true}', "stopped"]);
 });
 
-test("a fault trigger counts only events after it was armed", () => {
+test("a fault that waits for a worker's nth event counts only events after its trigger was installed", () => {
   const { log, triggers } = recorded();
   triggers.happened("grant", 1);
   triggers.arm([{ faultId: "f1", event: "grant", nth: 1, stopHere: false }]);

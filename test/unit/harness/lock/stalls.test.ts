@@ -43,7 +43,7 @@ test.each([
   [70, 12_500, false],
   [1_100, 12_500, false],
 ])(
-  "with %d samples free of machine stalls after %d ms, the latency benchmark continues: %s",
+  "the latency benchmark continues only while it needs, and can still get, enough samples free of machine stalls (%d after %d ms: %s)",
   (samples, ms, expected) => {
     expect(needsMoreSamples(samples, ms)).toBe(expected);
   },
@@ -53,7 +53,7 @@ test.each([
   [1_100, true, 1_100],
   [110, false, 1_200],
 ])(
-  "if %d of 1,200 latency samples are free of machine stalls, the others are dropped: %s",
+  "latency samples near machine stalls are dropped only if enough others remain (%d of 1,200 remain: %s)",
   (kept, isFiltered, count) => {
     expect(summariseLockLatencies(usual, 4_000, usual.slice(0, kept))).toMatchObject({
       acquire: { count },

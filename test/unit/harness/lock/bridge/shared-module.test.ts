@@ -8,7 +8,7 @@ test.each([
   ["lock.py", 16, { arm: "other" }, false],
   ["lock.mjs", 16, { arm: "mine" }, false],
 ])(
-  "the lock %s with concurrency %d and the finding %o gets a thread-safety warning: %s",
+  "a failing lock in another language gets a thread-safety warning only if jobs ran concurrently (%s, concurrency %d, finding %o: %s)",
   (path, concurrency, finding, isTold) => {
     const warnings = listThreadSafetyWarnings({ arms: [{ name: "mine", lock: { path } }], concurrency }, [finding]);
     expect(warnings).toEqual(isTold ? [expect.stringMatching(/share the module.*--concurrency 1/)] : []);

@@ -70,7 +70,7 @@ test.each([
   ["locks = new Locks(); locks.take(name); locks.free(name)", 1],
   ["mutex = new Locks(name); mutex.take(); mutex.free()", 2],
   ["new Locks(name).take(work)", 2],
-])("two jobs with the --call expression %s construct %d lock instances", async (call, expected) => {
+])("--call constructs a lock class once, or once per job if the constructor takes the lock's name (%s: %d instances for two jobs)", async (call, expected) => {
   let instances = 0;
   class Locks {
     number = ++instances;
@@ -92,7 +92,7 @@ test("a method of module.exports keeps its `this` when --call invokes it", async
   expect(await cycle(module, "withLock(name, work)")).toBe("released");
 });
 
-test("a module's own `redis` export takes precedence over the supplied client", async () => {
+test("in a --call expression, `redis` refers to the lock module's own export if it has one, instead of Holdfast's client", async () => {
   const withLock = (client: unknown, _: string, work: () => unknown) => client === "mine" && work();
   expect(await cycle({ withLock, redis: "mine" }, "withLock(redis, name, work)")).toBe("released");
 });

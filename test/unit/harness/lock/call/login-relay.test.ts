@@ -55,7 +55,7 @@ test.each([
     ],
   ],
   ["a login in HELLO", [["HELLO", "3", "AUTH", "someone", "its-own"]]],
-])("a redirected Redis client with %s is logged in to the test's own database", async (_, greeting) => {
+])("a lock's Redis client that is redirected to the test server uses the test's login and database, even if it connects with %s", async (_, greeting) => {
   const replies = await send([...greeting, ["CLIENT", "INFO"], ["ECHO", "grüße"]]);
   expect(replies).toMatch(/ db=3 .*grüße\r\n\+OK\r\n$/s);
   expect(replies).not.toMatch(/^-/m);

@@ -21,7 +21,7 @@ test.each([
   ["client:1", /^Catch errors/],
   ["client:2", /^Keep renewing/],
 ])(
-  "a lock that renewed on time at first and then stopped gets advice that depends on whose connection was reset (%s)",
+  "the advice for a lock that stopped renewing is to catch errors only if the holder's own connection was reset (reset of %s)",
   (target, fix) => {
     expect(found([renewsOnlyAtFirst, reset(target)])[0].diagnosis.fix).toMatch(fix);
   },

@@ -77,7 +77,7 @@ describe("a duplicate that no lock can prevent", () => {
     expect(finding?.evidence.some(({ outcome }) => outcome === "killed")).toBe(true);
   });
 
-  test("a duplicate job counts as unavoidable after an acknowledgement with an unknown outcome", () => {
+  test("a duplicate job counts as unavoidable if the first execution never learnt whether its acknowledgement succeeded", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102], ackUnknown: 1000 });
     expect(classes([...first, ...second, ...both])).toEqual(["inherent"]);
   });

@@ -82,7 +82,7 @@ describe("overlapping lock holders", () => {
     expect(exclusion.check(runOf(events, {}, "none"))).toEqual([]);
   });
 
-  test("each additional concurrent holder counts as one violation", () => {
+  test("each simultaneous lock holder beyond the first counts as one mutual exclusion violation", () => {
     const [finding] = found([
       ...execution({ worker: 1, attempt: 1, acquire: [0, 10], release: [900] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [200] }),
@@ -92,7 +92,7 @@ describe("overlapping lock holders", () => {
   });
 });
 
-test("a renewal delayed by an injected worker pause is not blamed on a busy machine", () => {
+test("a lock renewal that an injected worker pause delayed is not blamed on a busy machine", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const history = runOf([
     worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto", nodes: 1 } } }),
@@ -109,7 +109,7 @@ test("a renewal delayed by an injected worker pause is not blamed on a busy mach
   expect(exclusion.check(history)).toMatchObject([{ class: "expired hold" }]);
 });
 
-test("after a pause, a worker needs longer to learn that its lock is lost if the machine is busy", () => {
+test("on a busy machine, a resumed worker is allowed more time to learn that it lost its lock during a pause", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const history = (waitMs: number) =>
     runOf([
@@ -171,7 +171,7 @@ test("a crash after a failed renewal is inconclusive if the machine was busy", (
   expect(exclusion.check(history(20))).toMatchObject([{ class: "broken promise" }]);
 });
 
-test("a lock that chooses its own TTL is judged by that TTL, capped at the requested one", () => {
+test("the mutual exclusion check uses the TTL that a lock chose itself as its lease, but at most the requested TTL", () => {
   const two = (leaseMs: number, grantedMs: number) => [
     ready(0, 1, { lease: "own", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [1_500, 1_501] }),
@@ -184,7 +184,7 @@ test("a lock that chooses its own TTL is judged by that TTL, capped at the reque
   expect(classes(two(1_400, 1_110))).toEqual(["expired hold"]);
 });
 
-test("a lock that renews only when the key has expired is blamed for the resulting second holder", () => {
+test("a lock that sends its renewal only after the key has expired is blamed for the second holder that this lets in", () => {
   const history = (more: HistoryEvent[]) => [
     ready(0, 1, { lease: "own", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2_500, 2_501] }),
@@ -199,7 +199,7 @@ test("a lock that renews only when the key has expired is blamed for the resulti
   expect(classes(history([releaseAt(1_010)]))).toEqual(["expired hold"]);
 });
 
-test("two holders are tolerated for a few milliseconds before the first is told that its lock is lost", () => {
+test("two simultaneous lock holders are tolerated if the first is told within a few milliseconds that it lost the lock", () => {
   const history = (lostMs: number) => [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], lost: lostMs }),
     ...execution({ worker: 2, acquire: [500, 510, { token: "t2" }], release: [700] }),
@@ -219,7 +219,7 @@ test("a simulated process holds its lock until the exact time of its crash", () 
   expect(classes(history(false))).toEqual([]);
 });
 
-test("deleting the key of another job in the same worker is reported as an early release", () => {
+test("two simultaneous lock holders are diagnosed as an early release if one job deleted the key of another job in the same worker", () => {
   const findings = found([
     ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [1500, 1510] }),
     ...execution({ worker: 1, job: "j2", acquire: [1300, 1310, { token: "t2" }], release: [1900, 1910] }),
@@ -243,7 +243,7 @@ describe("an overlap after an expired lease", () => {
     ]);
   });
 
-  test("a successful extend moves the lease's end, counted from its call", () => {
+  test("a successful extend call moves the end of the lock's lease to one TTL after that call began", () => {
     const extended = execution({ worker: 1, acquire: [0, 10], extend: [[800, 850]], release: [2500] });
     expect(classes([...extended, ...execution({ worker: 2, acquire: [1700, 1798], release: [1900] })])).toEqual([
       "broken promise",
@@ -284,7 +284,7 @@ describe("an overlap after an expired lease", () => {
     expect(finding?.message).toContain("worker 1's lease had expired 400 ms earlier");
   });
 
-  test("a self-renewing lock is not blamed while its process is paused", () => {
+  test("a self-renewing lock is not blamed for a second holder if its worker was paused and could not renew", () => {
     const ready = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const first = execution({ worker: 1, acquire: [0, 10], release: [3000] });
     const second = (grantedMs: number) => execution({ worker: 2, acquire: [1200, grantedMs], release: [4000] });
@@ -304,7 +304,7 @@ describe("an overlap after an expired lease", () => {
     expect(classes([ready, ...first, ...second(2700), ...still("worker:1", 100)])).toEqual(["broken promise"]);
   });
 
-  test("a withLock-style lock is not blamed if Redis was paused until the lease expired", () => {
+  test("a withLock-style lock is not blamed for a second holder if Redis was paused until the lease expired", () => {
     const said = (tellsLoss: boolean) => worker(0, "ready", { worker: 1, detail: { capabilities: { tellsLoss } } });
     const held = [
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [3000] }),
@@ -471,7 +471,7 @@ describe("an overlap caused by a worker's clock", () => {
     expect(classes([...pair(made, { wallMs: start + 60_290 }), ...steps])).toEqual(["broken promise"]);
   });
 
-  test("a deadline computed from a clock that jumped back during acquire is blamed on the clock", () => {
+  test("two lock holders are blamed on the clock if the first computed its expiry time from a clock that jumped back during acquire", () => {
     const other = execution({ worker: 2, attempt: 2, acquire: [1_100, 1_200], release: [1_300] });
     const reckoned = { wallMs: start - 5_000, validUntilMs: start + 1_000 };
     const first = execution({ worker: 1, acquire: [0, 10, reckoned], release: [1_500] });
@@ -487,7 +487,7 @@ describe("an overlap caused by a worker's clock", () => {
     expect(classes([...first, ...other, back])).toEqual(["expired hold"]);
   });
 
-  test("a lock that stops renewing when the clock jumps is diagnosed as using that clock", () => {
+  test("two lock holders are blamed on the lock's use of the wall clock if its renewals stopped when that clock jumped", () => {
     const renewing = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const renewals = (untilMs: number) => {
       const at = [200, 400, 600].filter((ms) => ms <= untilMs);
@@ -581,7 +581,7 @@ test("a Lua script is diagnosed as trusting a worker's clock if it gets the time
   expect(classes(history(false))).toEqual(["broken promise"]);
 });
 
-test("a timestamp in the owner token does not turn an early release into a clock finding", () => {
+test("an early release is not misdiagnosed as a clock problem just because the owner token contains a timestamp", () => {
   const token = "1767225600005:one";
   const history = [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] }),
@@ -651,7 +651,7 @@ test("an early release is not reported if the deleted key may have been another 
   expect(classesOf([...overlap, ...refused])).toEqual(["broken promise"]);
 });
 
-test("a waiting job's write to another key is not mistaken for a shared owner token", () => {
+test("two jobs that hold a lock together are not diagnosed as sharing an owner token because of a write that the second made while waiting", () => {
   const events = [
     ...execution({ worker: 1, job: "j1", acquire: [0, 30], release: [99] }),
     ...execution({ worker: 1, job: "j2", acquire: [10, 60], release: [99] }),

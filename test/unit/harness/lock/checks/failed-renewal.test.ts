@@ -17,7 +17,7 @@ test.each([
     ["no time to retry"],
     [...hit("f2", "delay-request", 1_020, 1_300), renews(2_320)],
   ],
-])("if a renewal at half of the TTL fails and %s, the findings are %j", (_, classes, later) => {
+])("a failed lock renewal at half of the TTL is diagnosed by what follows it (%s: %j)", (_, classes, later) => {
   const { armRounds, plan } = runOf([
     ready(0, 1, { renewal: "auto", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10], release: [2_500, 2_510] }),

@@ -67,7 +67,7 @@ describe("fencing must not reject the current holder", () => {
     expect(classes([...old, ...owner, ...entries()]).sort()).toEqual(["owner refused", "token went backwards"]);
   });
 
-  test("rejecting a write after its lease has expired is correct", () => {
+  test("rejecting a write for its fencing token is not reported if the writer's lease had expired", () => {
     const newer = grant(2, [1100, 1110], 9, { effect: [1120, 1121], release: [1130] });
     const late = grant(1, [0, 10], 3, { effect: [1500, 1501] });
     const fenced = [

@@ -39,7 +39,7 @@ test.each([
   [80_000, ["acquire"]],
   [600_000, ["acquire"]],
 ])(
-  "connection failure tests report an acquire of %i ms as hanging only if it clearly exceeds a client's 60 s read timeout",
+  "the connection failure scenarios report an acquire as hanging only if it clearly exceeds a Redis client's 60 s read timeout (%i ms)",
   (waitMs, expected) => {
     for (const trial of connectionTrials) {
       const outageMs = trial.name.startsWith("long-") ? 75_000 : 0;
@@ -50,7 +50,7 @@ test.each([
   },
 );
 
-test("only the time in which the key is free counts toward a hanging acquire", () => {
+test("the time that an acquire waits for another holder does not count toward reporting it as hanging", () => {
   const holder = execution({ worker: 2, job: "h", acquire: [0, 10], release: [9000, 9010] });
   expect(classes([...holder, ...attempt(1, [100, 9100])])).toEqual([]);
   expect(classes([...holder, ...attempt(1, [100])])).toEqual(["acquire"]);
@@ -73,7 +73,7 @@ test("concurrent acquires that never return are reported as hanging, and not as 
   expect(found(all.flat())[0]).toMatchObject({ class: "acquire", count: 20 });
 });
 
-test("the caller's own pause does not count toward a hang, but a Redis pause does", () => {
+test("a pause of the calling worker does not count toward reporting a lock call as hanging, but a Redis pause does", () => {
   const during = (name: string, target: string) => [
     ...attempt(1, [1000, 8000]),
     fault(1500, "inject", { name, target }),

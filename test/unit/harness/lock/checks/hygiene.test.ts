@@ -12,7 +12,7 @@ const sample = (atMs: number, detail: Record<string, unknown>) =>
 test.each([
   [100, ["EVAL", undefined]],
   [10_000, [undefined]],
-])("the timeline of an unhandled error %d ms after an error reply has the commands %j", (afterMs, commands) => {
+])("an unhandled error's timeline includes an injected Redis error only if that came shortly before (%d ms earlier: commands %j)", (afterMs, commands) => {
   const reply = { name: "error-reply", target: "client:1" };
   const [{ evidence }] = found([
     fault(0, "inject", reply),
@@ -45,7 +45,7 @@ test("unhandled errors, unplanned exits and leaked handles are reported", () => 
   expect(classes([worker(5, "killed", { worker: 1 }), worker(6, "exited", { worker: 2 })])).toEqual([]);
 });
 
-test("steady memory growth is reported, but a sawtooth pattern is not", () => {
+test("a worker's steady memory growth is reported, but a heap that repeatedly grows and shrinks is not", () => {
   const megabytes = 2 ** 20;
   const run = (heapOf: (second: number) => number) =>
     classes(
@@ -138,7 +138,7 @@ test("two lock names that map to one Redis key are reported", () => {
   });
 });
 
-test("commands on different keys with a shared token do not add up to too many commands", () => {
+test("the warning about too many Redis commands per acquisition counts each lock key separately, even if the keys share a token", () => {
   const holds = Array.from({ length: 20 }, (_, index) => {
     const [key, atMs] = [`k${index}`, index * 20];
     const hold = execution({
@@ -201,7 +201,7 @@ test("a release that returns not-owner while its key still exists gets a warning
   expect(answers(300)).toEqual([]);
 });
 
-test("too many commands are reported even if the lock is held only briefly", () => {
+test("the warning about too many Redis commands per acquisition also applies to a lock that is held only briefly", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [90, 91] });
   const renewals = Array.from({ length: 20 }, (_, nth) => command(70 + nth, "EVALSHA renew 1 k1 t1"));
   const events = [ready(0, 1, { renewal: "auto" }), ...hold, command(5, "SET k1 t1 NX PX 1000"), ...renewals];

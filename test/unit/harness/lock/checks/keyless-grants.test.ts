@@ -28,7 +28,7 @@ test("a successful acquire without a key in Redis is reported", () => {
 });
 
 test.each([60, 600, 4_000])(
-  "Redis commands that were all traced %i ms late get their true times from a reading of the server's clock",
+  "an acquire is not reported as lacking its key if all Redis commands were traced %i ms late, because the server's clock corrects their times",
   (lateMs) => {
     const late = ({ atNs, ...rest }) => ({ ...rest, atNs: rest.op === "trace" ? atNs + lateMs * 1e6 : atNs });
     const clock = event([1, "trace", "info", { detail: { kind: "clock", node: 1, serverMs: 0 } }]);
@@ -74,7 +74,7 @@ test("an acquire is not reported as lacking its key if the server's timestamp sh
   expect(classes(set(2500, undefined, { serverMs: 510 }))).toEqual([]);
 });
 
-test("an acquire that writes no key is valid if its process passes an existing key on to its next job", () => {
+test("an acquire that writes no Redis key is not reported if it takes over the key from the previous job in the same worker", () => {
   const ofOne = (...events: HistoryEvent[]) =>
     validity
       .check(

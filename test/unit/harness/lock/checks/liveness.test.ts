@@ -28,7 +28,7 @@ describe("a free lock that is never granted", () => {
   const refusedAt = (...times: number[]) =>
     times.flatMap((atMs, nth) => attempt(2, [atMs, atMs + 1], { attempt: nth + 1 }));
 
-  test("the liveness check allows for the renewals and the self-chosen TTL of a withLock wrapper that stores its lock in a hash", () => {
+  test("refusals are not reported as a stuck lock while a withLock wrapper that uses a Redis hash may still be renewing or within its own TTL", () => {
     const wrapper = ready(0, 1, { renewal: "none", lease: "own" });
     const holder = execution({ worker: 1, job: "a", acquire: [0, 10], effect: [4_000, 4_001] });
     const hash = (ttlMs: number, ...refusedMs: number[]) =>
@@ -52,7 +52,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...before, ...failed(4_000), ...failed(5_300)])).toEqual(["no grant"]);
   });
 
-  test("refusals are tolerated while an earlier acquire that got no reply may have taken the key", () => {
+  test("refusing a lock is not reported while an earlier acquire that got no reply may have taken its key", () => {
     const pause = { name: "redis-pause", target: "node:1" };
     const unanswered = attempt(3, [6_100, 6_150], { outcome: "indeterminate", job: "b" });
     const before = [...held, fault(6_000, "inject", pause), ...unanswered, fault(8_400, "heal", pause)];
@@ -83,13 +83,13 @@ describe("a free lock that is never granted", () => {
     ]);
   });
 
-  test("a withLock refusal without a command for the key is not reported, because it may take another lock first", () => {
+  test("a withLock wrapper that refuses a free lock without sending a command for its key is not reported, because it may be waiting for another lock", () => {
     const given = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusedAt(700, 1900)];
     expect(classes([ready(0, 1, { tellsLoss: false }), ...given])).toEqual([]);
     expect(classes(given)).toEqual(["no grant"]);
   });
 
-  test("a key that expired before its own acquire was refused is not reported as left behind", () => {
+  test("a refused acquire is not blamed for leaving its key in Redis if the key had expired before the acquire returned", () => {
     const resent = [
       ...attempt(1, [400, 1550], { job: "c" }),
       command(410, "SET k1 t9 NX PX 1000"),
@@ -126,7 +126,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...silent(1), ...tries])).toEqual([]);
   });
 
-  test("the time that a never-held lock is stuck counts from its first request", () => {
+  test("if a lock was never granted, the time that it is stuck counts from the first acquire call", () => {
     expect(classes(refusedAt(5000, 6098))).toEqual([]);
     expect(classes(refusedAt(5000, 6200))).toEqual(["no grant"]);
   });
@@ -156,7 +156,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...held, ...cutOff, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("the liveness check allows that a pending acquire of a connection-scoped lock may hold it for longer than a TTL", () => {
+  test("refusals are not reported as a stuck lock while another worker's unfinished acquire may hold a connection-scoped lock, even beyond the TTL", () => {
     const times = Array.from({ length: 30 }, (_, nth) => 400 + nth * 200);
     const pending = attempt(1, [300], { job: "a" });
     expect(classes([ready(0, 1, { lease: "connection" }), ...held, ...pending, ...refusedAt(...times)])).toEqual([]);
@@ -173,14 +173,14 @@ describe("a free lock that is never granted", () => {
     ).toEqual(["no grant"]);
   });
 
-  test("a quorum lock is reported as stuck only after continued refusals, and gets one extra TTL", () => {
+  test("a free quorum lock is reported as stuck only if refusals continue for one TTL longer than a single-server lock is allowed", () => {
     const quorum = ready(0, 1, { nodes: 5 });
     expect(classes([quorum, ...held, ...refusedAt(5000)])).toEqual([]);
     expect(classes([quorum, ...held, ...refusedAt(500, 1500, 2500)])).toEqual([]);
     expect(classes([quorum, ...held, ...refusedAt(500, 1500, 2601)])).toEqual(["no grant"]);
   });
 
-  test("refusals of a job that is already done are not reported", () => {
+  test("refusing a free lock is not reported if the job that requests it is already done", () => {
     expect(classes([...held, ...attempt(2, [3000, 3001], { reason: "done" })])).toEqual([]);
     expect(classes([...held, ...refusedAt(3000), witnessed(2000, "j1/9@3.1")])).toEqual([]);
   });
@@ -218,7 +218,7 @@ describe("a stuck worker", () => {
     expect(finding?.message).toContain("Worker 2 took no job for 1.9 s");
   });
 
-  test("if every worker waited long for a CPU, the machine is blamed and not the lock", () => {
+  test("workers that take no waiting job are not reported as stuck if all of them waited long for a CPU", () => {
     const sample = (number: number, loopDelayMaxMs: number) =>
       event([1500, "sample", "info", { worker: number, incarnation: 1, detail: { loopDelayMaxMs } }]);
     const late = [ready(0, 1), ready(0, 2), ...jobs(65, 208), ...taken(2, 0, 916, 3068), ...taken(1, 1, 1732, 1941)];

@@ -46,7 +46,7 @@ test("a lost job's timeline starts with its enqueue, even if that was confirmed 
   ]);
 });
 
-test("a job that is acknowledged without an effect is reported as such", () => {
+test("a job that is acknowledged without its side effect is reported as 'acknowledged unexecuted'", () => {
   const events = [...arrival("j1", 0, 1), ...execution({ worker: 1, deliver: 5, acquire: [6, 7], ack: [8, 9] })];
   expect(found([...events, milestone(9000, "drained")])).toMatchObject([{ class: "acknowledged unexecuted" }]);
 });
@@ -202,14 +202,14 @@ describe("lost updates", () => {
     expect(found(events, "none")).toEqual([]);
   });
 
-  test("sequential, blind and fenced writes are not lost updates", () => {
+  test("a write is not a lost update if it read the latest version, read nothing, or was rejected for its fencing token", () => {
     expect(found([write(1, "a/1@1.1", 1, 0), write(2, "b/1@1.1", 2, 1)])).toEqual([]);
     expect(found([write(1, "a/1@1.1", 1), write(2, "b/1@1.1", 2)])).toEqual([]);
     expect(found([write(1, "a/1@1.1", 1, 0), write(2, "b/1@1.1", 1, 0, "fenced")])).toEqual([]);
   });
 });
 
-test("a job that threw, and that its lock then marked as done, is lost", () => {
+test("a job counts as lost if it threw an error and its lock then refused the retry as already done", () => {
   const of = { worker: 1, job: "j1", key: "k1", execution: "j1/1@1.1" };
   const first = execution({ worker: 1, deliver: 5, acquire: [6, 7], release: [20, 21] });
   const threw = event([15, "skip", "info", { ...of, outcome: "failed", error: "template missing" }]);

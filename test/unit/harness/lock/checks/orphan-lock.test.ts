@@ -18,7 +18,7 @@ test("a key that never got its TTL is reported as an orphan", () => {
   expect(finding?.message).toContain("although nobody held the lock. It has no TTL");
 });
 
-test("the finding names the renewal that removed a key's TTL", () => {
+test("the finding for an orphaned lock key names the renewal command that removed its TTL", () => {
   const [finding] = found([set, command(300, "SET k1 t1 XX"), polled(3000, "t1", -1)]);
   expect(finding?.message).toContain("It has no TTL after SET k1 t1 XX");
 });
@@ -36,21 +36,21 @@ test("a key that is still renewed after a failed release is reported", () => {
   expect(classes([set, ...holder(500), ...asking])).toEqual(["kept alive"]);
 });
 
-test("a key that is renewed while the lock is held is not an orphan", () => {
+test("a lock key that is renewed while a worker holds the lock is not reported as orphaned", () => {
   expect(classes([set, ...holder(5000), renew(900), renew(1800), renew(2700), renew(3600), renew(4500)])).toEqual([]);
 });
 
-test("a key becomes an orphan one TTL plus one second after its last holder", () => {
+test("a lock key is reported as orphaned if it still exists one TTL plus one second after its last holder released it", () => {
   expect(classes([set, ...holder(500), renew(600), polled(2400, "t1", 1)])).toEqual([]);
   expect(classes([set, ...holder(500), renew(600), polled(2501, "t1", 1)])).toEqual(["kept alive"]);
 });
 
-test("a key that is deleted in time, or expires, is not an orphan", () => {
+test("a lock key that is deleted in time, or expires, is not reported as orphaned", () => {
   expect(classes([set, ...holder(500), command(500, "DEL k1", { by: "lua", scriptArgs: ["t1"] })])).toEqual([]);
   expect(classes([set, ...execution({ worker: 1, acquire: [0, 10] }), polled(3000, null, -2)])).toEqual([]);
 });
 
-test("a pause of the key's own server does not count toward its time as an orphan", () => {
+test("the time for which its Redis server is paused does not count toward reporting a lock key as orphaned", () => {
   const pause = { name: "redis-pause", target: "node:1" };
   const events = [set, ...holder(500), polled(3000, "t1", 1)];
   expect(classes(events)).toEqual(["kept alive"]);
@@ -68,7 +68,7 @@ test("a key that outlives its TTL because the server's clock jumped back is not 
   expect(classes([command(5, "SETNX k1 t1"), polled(3000, "t1", -1), stepOf(1)])).toEqual(["no TTL"]);
 });
 
-test("an acquire that gives up, keeps retrying and later takes the key is reported", () => {
+test("an acquire that returns a refusal, but keeps retrying in the background and later takes the key, is reported", () => {
   const holder = execution({ worker: 1, job: "a", acquire: [0, 5, { token: "t1" }], release: [1_500, 1_505] });
   const waits = attempt(2, [100, 400], { job: "b" });
   const tries = Array.from({ length: 28 }, (_, nth) => command(105 + nth * 50, "SET k1 t2 NX PX 5000", { worker: 2 }));
@@ -91,7 +91,7 @@ test("an acquire that gives up, keeps retrying and later takes the key is report
   expect(judged(taken, ...attempt(2, [1_400, 1_700], { job: "c" }))).toEqual([]);
 });
 
-test("a single SET that a busy server runs after its acquire has failed is not reported", () => {
+test("a lock key is not reported as orphaned if a busy Redis runs a single SET after its acquire has already failed", () => {
   const failed = attempt(2, [100, 200], { job: "b", outcome: "failed" });
   expect(orphanLock.check(runOf([...failed, command(800, "SET k1 t2 NX PX 1000")]))).toEqual([]);
 });
@@ -112,7 +112,7 @@ test("a quorum lock whose refused acquires never delete their keys is reported",
   expect(finding).toMatchObject({ class: "left after a refusal", count: 3 });
 });
 
-test("a slow acquire's expired keys are not blamed on a concurrent refused acquire", () => {
+test("a quorum lock's refused acquire is not blamed for leftover keys that a concurrent, slower acquire wrote", () => {
   const winner = [...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [50, 60] }), set];
   const gone = command(55, "DEL k1", { by: "lua", scriptArgs: ["t1"] });
   const refusals = ["r1", "r2", "r3"].flatMap((key) => [

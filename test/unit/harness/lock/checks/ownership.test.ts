@@ -66,7 +66,7 @@ test("ownership is not judged for a key during a gap in the trace", () => {
   expect(afterTakeover([blind(1_400, 100), by(1, 1_500, "DEL k1")])).toEqual([]);
 });
 
-test("an unchecked DEL of the holder's own key is only a warning", () => {
+test("a holder's DEL of its own lock key without an owner check is only a warning", () => {
   const own = execution({ worker: 1, acquire: [0, 10], release: [500, 510] });
   const { findings, warnings } = judgeLock(runOf([...own, by(1, 5, "SET k1 t1 NX PX 1000"), by(1, 505, "DEL k1")]));
   expect([findings, warnings]).toMatchObject([[], [{ check: "ownership", class: "unguarded" }]]);
@@ -124,7 +124,7 @@ test.for([
   ["the holder, after another worker had used it", 2, [owner(2, 0), owner(1, 490)], []],
   ["another worker, and only later to the holder", 1, [owner(2, 0), owner(1, 800)], ["extended"]],
 ])(
-  "the ownership check finds the right sender of a renewal from a reused client address that belongs to %s",
+  "the ownership check attributes a renewal to the right worker if its client address, which can be reused, belongs to %s",
   ([, worker, owners, expected]) => {
     const client = "127.0.0.1:9";
     const events = [

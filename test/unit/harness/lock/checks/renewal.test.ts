@@ -41,7 +41,7 @@ test("a renewal shortens the lease only if it sets less than the remaining TTL",
   );
 });
 
-test("a shorter TTL set at release, before the grant or by another client is not a renewal", () => {
+test("a shorter TTL is not reported as shortening the lease if it is set at release, before the grant or by another client", () => {
   expect(classes([...hold(500), set(), ...renew(501, "PEXPIRE k1 1")])).toEqual([]);
   expect(classes([...hold(500), set(9_000), command(from + 3, "PEXPIRE k1 1000")])).toEqual([]);
   expect(classes([...hold(500), set(), command(from + 100, "PEXPIRE k1 10", { by: "10.0.0.9:1" })])).toEqual([]);
@@ -63,7 +63,7 @@ test("a renewal that passes milliseconds to EXPIRE is reported, but other longer
   expect(classes([...hold(900), set(), ...renew(902, "EXPIRE k1 1000")])).toEqual([]);
 });
 
-test("a manual extend must set the full requested TTL", () => {
+test("a lock's extend() is reported if it sets less than the requested TTL", () => {
   const manual = ready(0, 1, { renewal: "manual" });
   const extending = hold(900, { extend: [[from + 700, from + 710]] });
   const run = (inner: string) =>
@@ -95,7 +95,7 @@ test("an extend that recreates an expired key on several servers is reported", (
   expect(onNodes(1, 3)).toMatchObject([{ class: "taken again", count: 1 }]);
 });
 
-test("a key that expires during a fault is no defect if the job is told in time", () => {
+test("a self-renewing lock's key may expire during a fault if the job is told in time that it lost the lock", () => {
   const stop = { name: "redis-pause", target: "node:1" };
   const paused = [set(), fault(from + 300, "inject", stop), fault(from + 2_000, "heal", stop)];
   expect(classes([...hold(2_500, { lost: from + 990 }), ...paused])).toEqual([]);

@@ -26,13 +26,13 @@ describe("a late grant on one node", () => {
     expect(found(granted(5000))).toEqual([]);
   });
 
-  test("a key without the owner token is attributed to the acquire during which it was written", () => {
+  test("a lock key that does not contain the owner token is attributed to the acquire during which it was written", () => {
     const classes = found([command(1, "SET k1 other NX PX 10"), ...granted(5000)]).map((finding) => finding.class);
     expect(classes).toEqual(["short lease", "dead grant"]);
     expect(found([command(1, "SET k1 other NX PX 9000"), ...granted(5000)])).toEqual([]);
   });
 
-  test("an extension counts if Redis ran it before acquire returned, even if it was traced later", () => {
+  test("an acquire is not reported as returning an expired lease if Redis renewed the key in time, even if the renewal was traced late", () => {
     const renew = command(4900, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"], serverMs: 900 });
     expect(found([set(5), renew, ...granted(1500)])).toEqual([]);
     expect(found([set(5), renew, ...granted(800)])).toEqual([]);
@@ -114,7 +114,7 @@ describe("a TTL that differs from the requested one", () => {
     expect(shortened([given("PXAT 505"), ...grant()])).toEqual([]);
   });
 
-  test("the TTL that is compared with the requested one is taken from the last command before acquire returns, on a majority of the nodes", () => {
+  test("a lock's actual TTL is read from the last command before acquire returns, and a quorum lock's from a majority of its nodes", () => {
     const later = command(8, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"] });
     expect(shortened([given("PX 100"), later, ...grant()])).toEqual([]);
     const nodes = [given("PX 1000"), given("PX 500", { node: 2 }), given("PX 500", { node: 3 })];
@@ -123,7 +123,7 @@ describe("a TTL that differs from the requested one", () => {
   });
 });
 
-test("a validUntil that is later than the key's expiry is reported", () => {
+test("a lock is reported if the expiry time that it returns (validUntil) is later than its key's expiry in Redis", () => {
   const promised = (validUntilMs: number) =>
     execution({ worker: 1, acquire: [0, 10, { token: "t1", validUntilMs, wallMs: 10 }], release: [100] });
   const found = (validUntilMs: number) =>
@@ -135,7 +135,7 @@ test("a validUntil that is later than the key's expiry is reported", () => {
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);
 });
 
-test("a sorted-set member backdated by a slow clock is not reported as an acquire that returned an expired lease", () => {
+test("an acquire is not reported as returning an expired lease because a slow worker clock gave its sorted-set entry an old timestamp", () => {
   const nowMs = 1_767_225_600_000;
   const sent = (atMs: number, text: string, worker: number) => command(atMs, text, { worker, serverMs: nowMs + atMs });
   const run = runOf([

@@ -29,7 +29,7 @@ function collection(behave, { isAimed, ...options } = {}) {
   return { defects, see, seen };
 }
 
-test("a defect records when it was found, and its shrinking statistics", async () => {
+test("the lock search records after how many schedules it found a defect, and how long shrinking took", async () => {
   const { defects, see, seen } = collection(({ faults }) => faults.length > 0 && { findings: [twoHolders] });
   for (const count of [0, 2]) await see(scheduleWith(count));
   expect(defects.all).toMatchObject([
@@ -44,7 +44,7 @@ test("a defect records when it was found, and its shrinking statistics", async (
   ]);
 });
 
-test("a failure that no lock can prevent is not rerun in a fresh process, and its schedule is shrunk unless keepsSchedules is set", async () => {
+test("the lock search does not rerun an unavoidable failure in a fresh process, and shrinks its schedule unless shrinking is turned off", async () => {
   const behave = () => ({ findings: [{ ...twoHolders, inherent: true }], warnings: [finding("hygiene", "leftovers")] });
   for (const [keepsSchedules, left] of [
     [false, 0],
@@ -73,7 +73,7 @@ test.each([
   [false, 0],
   [true, 1],
 ])(
-  "the lock search drops a check's warnings if that check also found an avoidable violation (unavoidable: %s)",
+  "the lock search drops a check's warnings if the same check found a violation, unless no lock can prevent that violation (unavoidable: %s)",
   async (inherent, count) => {
     const { defects, see } = collection(() => ({
       findings: [{ ...noKey, inherent }],
@@ -112,7 +112,7 @@ test.each([
   [4, 4, "redis-pause"],
   [3, 1, "redis-pause"],
 ])(
-  "if a defect is found with %i faults and later with %i, the search reports the schedule that uses %s",
+  "the lock search replaces a defect's schedule only if it is long and a later one is shorter (%i Redis pauses, then %i resets: reports %s)",
   async (first, later, name) => {
     const { defects, see } = collection(needing({ "redis-pause": first, reset: later }));
     await see(scheduleWith(first));
@@ -127,7 +127,7 @@ test.each([
   [1, 20],
   [4, 5],
 ])(
-  "for a timing-sensitive defect, the search tries alternative schedules of %i steps up to %i times",
+  "the lock search makes a limited number of attempts to reproduce a timing-sensitive defect reliably (%i steps: %i attempts)",
   async (steps, tries) => {
     const { see, seen } = collection(({ seed }) => seed === 0 && { findings: [twoHolders] });
     await see(scheduleWith(0));
@@ -169,7 +169,7 @@ test.each([
   ["a limit", () => ({ findings: [{ ...twoHolders, inherent: true }] }), 0, 60],
   ["a reliable defect", () => ({ findings: [twoHolders], warnings: [{ ...twoHolders }] }), 0, 0],
   ["a defect that needs exact timing", ({ seed }) => seed === 0 && { findings: [twoHolders] }, 60, 0],
-])("the lock search queues a bounded number of follow-up schedules for %s", async (_, behave, warnings, limits) => {
+])("the lock search queues a bounded number of follow-up schedules, and none for a reproducible defect (%s)", async (_, behave, warnings, limits) => {
   const { defects, see } = collection(behave);
   for (let count = 0; count < 40; count++) await see(scheduleWith(0));
   expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);
@@ -200,7 +200,7 @@ test.each([
   ["j1", [["exclusion: broken promise", 0]]],
   ["j2", [["exclusion: worker's clock", 1]]],
 ])(
-  "a lock defect is attributed to an injected fault only if the same job is unaffected without that fault (affected without it: %s)",
+  "a lock defect is attributed to an injected fault only if the same job is unaffected without that fault (job affected without it: %s)",
   async (job, expected) => {
     const harming = (kind, harmed) => ({ ...finding("exclusion", kind), evidence: [{ job: harmed }] });
     const { defects, see } = collection(({ faults }) => ({

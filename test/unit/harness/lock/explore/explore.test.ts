@@ -105,7 +105,7 @@ test("in a regression test, every search process is told which kind of finding t
   expect([verdict, ...processes.map(({ tag }) => tag)]).toEqual(["failed", known.defect.tag, known.defect.tag]);
 });
 
-test("an unsimulated command ends the search as unknown, or as failed after a defect, while other errors are thrown", async () => {
+test("a lock search that reaches a command it cannot simulate ends as UNKNOWN, or as FAILED if it had found a defect, and rethrows other errors", async () => {
   const throwing = (error, before) => (schedule) => {
     if (has(schedule, "redis-oom")) throw error;
     return before;

@@ -22,7 +22,7 @@ test("a fault's description names only commands that the lock has sent", () => {
 
 // A schedule without a plan would be skipped silently.
 test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
-  "all targeted schedules of %s can be planned, and they cover the faults that simulations inject",
+  "every schedule that targets a command of the lock %s yields a valid plan, and together they use every applicable fault",
   async (name) => {
     const subject = await prepareLockForSearch((await findMatrixLocks([name], "."))[0]);
     const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));

@@ -13,7 +13,7 @@ const breaksIf =
   async ({ faults: [fault] }) =>
     fault !== undefined && isHarmful(fault);
 
-test("the longest pause that a lock is reported to survive is the minimum over all injection times, less the rival's 100 ms polling interval", async () => {
+test("the longest worker pause that a lock tolerates is the minimum over all start times, less the 100 ms between a competing worker's attempts", async () => {
   // The least of the lease is left right before the renewal.
   const pauses = ({ name, when, forMs }) => name === "worker-stop" && forMs > (when.atMs === 396 ? 820 : 1_200);
   const [stop, ...others] = await findToleranceMargins(renewing, breaksIf(pauses));
@@ -27,7 +27,7 @@ test("the longest pause that a lock is reported to survive is the minimum over a
   expect(others[0].told).toBe("The lock tolerates a Redis pause of 3 s or more.");
 });
 
-test("the largest clock jump that a lock survives is also measured on the waiting worker", async () => {
+test("the largest clock jump that a lock tolerates is measured on the waiting worker as well as on the holder", async () => {
   const margins = await findToleranceMargins(
     renewing,
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
@@ -69,7 +69,7 @@ test("the longest faults that a lock survives are not measured if it fails witho
   expect(await findToleranceMargins(renewing, async () => true)).toEqual([]);
 });
 
-test("the longest faults that a lock survives are not measured for a semaphore, because one rival does not fill it", async () => {
+test("the longest tolerated faults are not measured for a semaphore, because a single competing worker cannot exceed its limit", async () => {
   expect(await findToleranceMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
 });
 
@@ -110,7 +110,7 @@ test.each([
   ["auto", 2_500, undefined],
   ["manual", 2_500, 300],
 ])(
-  "to measure the longest faults that a lock with renewal %s survives, they hit a job of %i ms while a rival retries for one more lease",
+  "the longest tolerated faults are measured while another worker keeps trying to acquire the lock (renewal %s, job of %i ms)",
   async (renewal, forMs, renewEveryMs) => {
     const tried = await triedFor({ renewal, holder: { ...renewing.holder, worker: 2 } });
     const {

@@ -54,7 +54,7 @@ test("findFirstHolder returns the first worker to acquire the lock, with the com
 const outcomeIn = (round, more = {}) =>
   summarizeScheduleRun({ round, leftovers: [], findings: [], warnings: [], ...more });
 
-test("a schedule's outcome lists its command names and, if the lock was granted, the order of completed calls", () => {
+test("a simulated lock schedule reports the Redis commands that were used and, if the lock was granted, the order in which lock calls completed", () => {
   const script = event([
     113,
     "trace",
@@ -72,7 +72,7 @@ test("a schedule's outcome lists its command names and, if the lock was granted,
   expect(outcomeIn(roundOf(attempt(1, [105, 106]))).order).toBeUndefined();
 });
 
-test("a finding's follow-up schedules target the end of its lease, or else its last two events, and know who held the lock at those times", () => {
+test("the lock search aims follow-up schedules at the end of a finding's lease, or else at its last two events, and records the holders at those times", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const round = roundOf(first, second, fault(150, "inject", stop), fault(160, "heal", stop));
   const lease = {

@@ -7,7 +7,7 @@ const calm = { workers: 2, jobs, faults: [], seed: 0 };
 const timer = (forMs, place = "lock.js:1") => ({ place, worker: 2, atMs: 300, forMs });
 
 test.each([3_000, 30_000, 600_000])(
-  "the search adds schedules in which rivals hold the key when a lock's %i ms timer fires, with Redis reachable and unreachable",
+  "the lock search adds schedules in which other workers hold the key when the lock's %i ms timer fires, with Redis reachable and unreachable",
   (ms) => {
     const [answered, cutOff] = new LongTimerTestPlanner(1).follow(calm, [timer(ms)]);
     expect(answered).toMatchObject({ faults: [], ownTimerMs: ms, roundMs: ms + 3_700 });

@@ -11,7 +11,7 @@ function plannerAfterBaseline(renewal = "none") {
   return planner;
 }
 
-test("each new kind of Redis state that a lock leaves behind gets one schedule in which the workers use the lock again", () => {
+test("for each new kind of leftover Redis state, the lock search adds one schedule in which the workers use the lock again", () => {
   const planner = plannerAfterBaseline();
   expect(planner.follow(schedule, [left("counter")])).toEqual([]);
   expect(planner.follow(schedule, [left("ticket")])[0].jobs.map(({ atMs }) => atMs)).toEqual([0, 3_100, 3_300]);
@@ -26,7 +26,7 @@ test("the schedule that tests whether a lock still works after a fault is long e
 test.each([
   [2, 0],
   [240, 1],
-])("if a lock leaves %d kinds of state behind, the search result has %d notes about untested ones", (kinds, gaps) => {
+])("the lock search says so if a lock leaves more kinds of Redis state behind than it can test (%d kinds: %d notes)", (kinds, gaps) => {
   const planner = plannerAfterBaseline();
   for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
   expect(planner.listUnfollowed()).toHaveLength(gaps);

@@ -34,7 +34,7 @@ test("granting a lock after a Redis error and ceasing to renew after one are rep
   expect(isSymptomOfSameBug(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
 });
 
-test("a known bug of one token per worker is not blamed for failures in schedules without concurrent jobs", () => {
+test("once the search has found that a worker's jobs share one token, it blames that bug only for failures in schedules with concurrent jobs", () => {
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
   expect(isSymptomOfSameBug(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(
     true,
@@ -47,7 +47,7 @@ test("a known bug of one token per worker is not blamed for failures in schedule
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
-test("a known early-release bug is blamed for a deleted key and a job's unhandled error, but not for an expired key or a Redis error", () => {
+test("once the search has found an early release, it blames that bug for a deleted key or a job's unhandled error, but not for an expired key or a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
@@ -78,13 +78,13 @@ test("lock calls that hang on unreachable servers are reported as one bug, and a
   expect(isSymptomOfSameBug(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
 });
 
-test("a failure without faults is not attributed to a bug that needs a fault", () => {
+test("the lock search does not attribute a failure in a fault-free schedule to an earlier bug that needs a fault", () => {
   const known = seen(["orphan lock: no TTL"], ["worker-kill"]);
   expect(isSymptomOfSameBug(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
   expect(isSymptomOfSameBug(seen(["liveness: left by a release"], []), known)).toBe(false);
 });
 
-test("a clock bug explains failures after a clock jump, except fencing errors, hangs and crashes", () => {
+test("once the search has found a clock bug, it blames that bug for failures after a clock jump, except fencing errors, hangs and crashes", () => {
   const known = seen(["exclusion: worker's clock"], ["worker-clock"]);
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["reset", "worker-clock"]), known)).toBe(true);
   for (const tag of ["fencing: worker's clock", "hang: acquire", "hygiene: unplanned exit"])
@@ -107,7 +107,7 @@ test("a known early-release bug is blamed for an UNLINK too, but not for a crash
   expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
 });
 
-test("a violation from a bug that needs no fault is not blamed on another schedule's warning", () => {
+test("the lock search attributes a lost job to an earlier bug that needs no fault, even if its schedule also has an unrelated warning", () => {
   const beside = seen(["liveness: left by a refusal", "lost work: never executed"], ["reset"]);
   beside.findings[0].kind = "warning";
   const tags = ["renewal: ran out", "lost work: never executed"];

@@ -110,7 +110,7 @@ const target = {
 };
 const aimedWith = (over) => schedulesForWarning(calm, { ...target, ...over });
 
-test("the schedules that test a warning about an unsafe command delay it until the next holder has the key, or kill its sender", () => {
+test("to test a warning about an unsafe lock command, schedules delay that command until the next holder has the key, or kill its sender", () => {
   const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
   expect(late.jobs).toEqual([job(0), job(1_220, 300), job(1_240, 300)]);
   expect([late, paused, asked, death].map(describeScheduleSteps)).toEqual([
@@ -135,7 +135,7 @@ test.each([
   expect(scheduleToScenario(parseSchedule(serializeSchedule(schedule))).plan().roundMs).toBe(roundMs);
 });
 
-test("a schedule that tests a warning scales its delay and length with the TTL that the lock chose", () => {
+test("a schedule that follows up on a warning scales its command delay and its length with the TTL that the lock chose", () => {
   const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
   expect([serializeFault(faults[0]).plan, roundMs]).toEqual([
     expect.stringMatching(/for=32800ms, delay=29800ms/),
@@ -147,7 +147,7 @@ test("a schedule that tests a warning scales its delay and length with the TTL t
   ]);
 });
 
-test("an unsafe command on a free key is retested with competing jobs, but without a fault", () => {
+test("if a lock sends an unsafe command while its key is free, the search follows up with competing jobs instead of a fault", () => {
   expect(aimedWith({ freeAtMs: 100 })[0]).toMatchObject({ faults: [], jobs: [job(0), job(300, 300), job(320, 300)] });
 });
 
@@ -177,11 +177,11 @@ test.each([
     { name: "lose-reply", worker: 1, command: { names: "SET|SETNX|EVAL", nth: 4, fromMs: 0 } },
     "Worker 1 sent its fourth SET, SETNX or EVAL, and the reply was lost.",
   ],
-])("each fault is described in a sentence: %#", (fault, told) => {
+])("each fault in a lock schedule is described in a readable sentence: %#", (fault, told) => {
   expect(serializeFault(fault).told).toBe(told);
 });
 
-test("a schedule's description lists each unusual setting", () => {
+test("a lock schedule's description lists each non-default setting, such as the TTL or the command timeout", () => {
   const jobs = [job(0, 1_200), job(65_000), job(70_000)];
   expect(describeScheduleSteps({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
     "The lease was 1.9 s long.",
@@ -222,7 +222,7 @@ test("a regression test's defect of an unknown kind is rejected, unless the user
   expect(parseKnownDefect({ ...defect, tag: "ownership: deleted" }).tag).toBe("ownership: deleted");
 });
 
-test("a schedule's plan never redelivers a running job, and has a replica only for a failover", () => {
+test("the plan for a lock schedule has a visibility timeout longer than any job, and a Redis replica only if it includes a failover", () => {
   const plan = scheduleToScenario(calm).plan();
   expect(plan).toEqual({
     workers: 2,

@@ -45,7 +45,7 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}
 const has = (name: string) => (schedule: Schedule) =>
   schedule.faults.some((fault) => serializeFault(fault).plan.startsWith(`${name}(`));
 
-test("a defect is reported once, with a minimal schedule", async () => {
+test("the lock search reports a defect once, with a minimal schedule", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-stop")(schedule) && schedule.jobs.length >= 2 ? [finding("exclusion", "broken promise")] : [],
   );
@@ -85,7 +85,7 @@ test("a defect that does not reproduce under other timings is marked as needing 
   expect(defects).toMatchObject([{ needsExactTiming: true, schedule: { jobs: { length: 1 } } }]);
 });
 
-test("a defect that needs exact timing is reported again when a later schedule shows it reliably", async () => {
+test("the lock search reports a timing-sensitive defect again when a later schedule reproduces it reliably", async () => {
   let played = 0;
   const { defects } = await searched((schedule) =>
     ++played > 70 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
@@ -93,14 +93,14 @@ test("a defect that needs exact timing is reported again when a later schedule s
   expect(defects.map(({ needsExactTiming }) => needsExactTiming)).toEqual([true, false]);
 });
 
-test("shrinking keeps a job without which the defect would need exact timing", async () => {
+test("shrinking a lock schedule keeps a job if the defect would reproduce only with exact timing without it", async () => {
   const { defects } = await searched((schedule) =>
     schedule.jobs.length >= 2 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
   );
   expect(defects).toMatchObject([{ needsExactTiming: false, schedule: { jobs: { length: 2 } } }]);
 });
 
-test("progress is reported during shrinking, whose schedules are not counted", async () => {
+test("the lock search reports progress while it shrinks, but does not count shrinking attempts as tested schedules", async () => {
   const { tried, counts, played } = await searched(() => [finding("exclusion", "broken promise")]);
   expect(counts.at(-1)).toBe(tried.schedules);
   expect(played.length).toBeGreaterThan(tried.schedules);
@@ -120,7 +120,7 @@ async function foundAgain(
   return { tags: defects.map(({ tag }) => tag), schedules: tried.schedules };
 }
 
-test("a known ownership defect is found again even if the lock now uses another command", async () => {
+test("a regression test finds its ownership defect again even if the lock has changed to another unsafe command", async () => {
   const findingsOf = (schedule: Schedule) =>
     has("redis-oom")(schedule) ? [finding("ownership", "deleted"), finding("exclusion", "released early")] : [];
   expect((await foundAgain(findingsOf, 1, "ownership: extended")).tags).toEqual(["ownership: deleted"]);
@@ -150,7 +150,7 @@ test("a defect found in the last schedule is still fully shrunk", async () => {
   ]);
 });
 
-test("a defect with many steps is reported again when a later schedule shows it with few", async () => {
+test("the lock search reports a defect again when a later schedule reproduces it in far fewer steps", async () => {
   let played = 0;
   const { defects } = await searched(
     (schedule) => {
@@ -162,7 +162,7 @@ test("a defect with many steps is reported again when a later schedule shows it 
   expect(defects.map(({ schedule }) => describeScheduleSteps(schedule).length)).toEqual([4, 1]);
 });
 
-test("a symptom is reported under the cause that a later targeted schedule reveals", async () => {
+test("the lock search reports only the root cause if an earlier finding turns out to be its symptom", async () => {
   const { defects } = await searched(
     ({ workers, concurrency }) => [
       ...(workers > 1 ? [finding("hygiene", "token used again")] : []),
@@ -185,14 +185,14 @@ test("two simultaneous holders are attributed to a known bug only in schedules w
   expect(await tagsWith("worker-stop")).toEqual(["exclusion: broken promise", "exclusion: worker's clock"]);
 });
 
-test("a defect's consequences are not reported as separate defects", async () => {
+test("the lock search does not report a defect's consequences, such as a duplicate job, as separate defects", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-kill")(schedule) ? [finding("exclusion", "broken promise"), finding("duplicates", "concurrent")] : [],
   );
   expect(defects.map(({ tag, findings }) => [tag, findings.length])).toEqual([["exclusion: broken promise", 2]]);
 });
 
-test("a known defect's consequence is not a new defect, even if it occurs alone in a schedule", async () => {
+test("the lock search does not report a consequence of an earlier defect as a new defect, even if a schedule shows only that consequence", async () => {
   const { defects, properties } = await searched(
     (schedule) => [
       ...(has("delay-reply")(schedule) ? [finding("liveness", "no grant")] : []),
@@ -235,7 +235,7 @@ test("the search reports a harmless warning once, and runs a bounded number of s
 });
 
 test.each([1, 2, 3])(
-  "with seed %i and no time budget, a targeted schedule's warning is followed up until it causes a violation",
+  "the lock search follows up on a warning until it causes a violation, even with a time budget of zero (seed %i)",
   async (seed) => {
     const isLate = ({ faults }: Schedule) =>
       faults.some(({ name, command }) => name === "delay-request" && command.fromMs === 299);
@@ -282,7 +282,7 @@ test("a violation that a fresh process cannot reproduce makes the search inconcl
   expect([defects, doubt]).toEqual([[], expect.stringContaining("could not reproduce it in a fresh process")]);
 });
 
-test("a seed and a number of schedules give the same findings, however many runners there are, and however fast", async () => {
+test("a lock search with a fixed seed and schedule count gives the same findings, whatever the number and speed of its processes", async () => {
   const findingsOf = (schedule: Schedule) =>
     has("worker-kill")(schedule) && has("reset")(schedule) ? [finding("exclusion", "broken promise")] : [];
   const { options, run } = fakeSearch(findingsOf, { holder, budget: { schedules: 300 } });
@@ -292,7 +292,7 @@ test("a seed and a number of schedules give the same findings, however many runn
   expect(await searchForLockDefects({ ...options, runners: [run, slow, sleep(5, run)] })).toEqual(alone);
 });
 
-test("every kind of fault also occurs alone in some random schedule", async () => {
+test("the lock search's random schedules include each kind of fault on its own", async () => {
   const { played } = await searched(() => [], { budget: { schedules: 400 } });
   const alone = played.flatMap(({ faults }) => (faults.length === 1 ? [faults[0].name] : []));
   expect([...new Set(alone)].sort()).toEqual([
@@ -302,7 +302,7 @@ test("every kind of fault also occurs alone in some random schedule", async () =
   ]);
 });
 
-test("before any random schedule, each of the holder's commands is hit by each kind of fault", async () => {
+test("before its random schedules, the lock search injects each kind of fault at each of the holder's commands", async () => {
   const { played } = await searched(() => [], { holder, budget: { schedules: 1 } });
   const ways = [
     ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error reply."],
@@ -328,14 +328,14 @@ test("before any random schedule, each of the holder's commands is hit by each k
   ]);
 });
 
-test("coverage counts each distinct order of lock takeovers once", async () => {
+test("the lock search counts each distinct order in which workers took over the lock once", async () => {
   const orders = ["a", undefined, "b", "a", undefined];
   const run = async () => ({ outcome: outcomeWith({ order: orders.shift() }), cpuMs: 1 });
   const { tried } = await searched(() => [], { runners: [run], budget: { schedules: 5 } });
   expect(tried).toEqual({ schedules: 5, takeOverOrders: 2, lastNewOrder: 3 });
 });
 
-test("a schedule that cannot run uses up time, but is not counted", async () => {
+test("a lock schedule that cannot run uses up the search's time budget, but is not counted as tested", async () => {
   const runners = [async () => ({ outcome: undefined, cpuMs: 50 })];
   expect(await searched(() => [], { runners })).toMatchObject({ tried: { schedules: 0 }, properties: [] });
 });
@@ -351,7 +351,7 @@ test("a check that throws in one schedule makes the whole search inconclusive", 
   expect((await searched(() => [])).doubt).toBeUndefined();
 });
 
-test("random faults are aimed at the commands that the lock was seen to send", async () => {
+test("the lock search aims its random faults at the Redis commands that the lock was seen to send", async () => {
   const { options, run, seen } = fakeSearch(() => []);
   await searchForLockDefects({
     ...options,
@@ -366,7 +366,7 @@ test("the search gives each job a new key if the lock allows only one completed 
   expect(played[0].jobs.slice(0, 3).map(({ key }) => key)).toEqual(["k1", "k2", "k3"]);
 });
 
-test("random schedules that add coverage are mutated later", async () => {
+test("the lock search later runs variations of random schedules that reached new behavior", async () => {
   const { played } = await searched(() => [], { budget: { schedules: 200 } });
   const varied = played.filter(({ jobs }, index) => played.slice(0, index).some((other) => other.jobs === jobs));
   expect(varied.length).toSatisfy((count) => count > 20 && count < 70);
@@ -404,7 +404,7 @@ test.each([
   [10, false],
   [3_000, true],
 ])(
-  "if a lock has already failed and each schedule takes %i ms, the search ends early: %s",
+  "a lock search that has found a defect ends early only if its schedules are slow (%i ms each: %s)",
   async (cpuMs, hasEndedEarly) => {
     const { options, run } = fakeSearch(() => [finding("exclusion", "broken promise")], { holder });
     const runners = [async (schedule) => ({ ...(await run(schedule)), cpuMs })];

@@ -18,7 +18,7 @@ function tableOf(outcomes, counts) {
 }
 const states = ({ properties }) => properties.map(({ name, state }) => `${name} ${state}`);
 
-test("a property passes if any schedule tested it, and the user's properties come last", () => {
+test("a property passes a lock search if any schedule tested it, and user-defined properties are listed last", () => {
   const table = tableOf([
     { properties: [held("mine"), notTested("fencing"), notTested("mutual exclusion")] },
     ...[2, 3].map((holds) => ({ properties: [held("mutual exclusion", { holds })] })),
@@ -30,7 +30,7 @@ test("a property passes if any schedule tested it, and the user's properties com
   ]);
 });
 
-test("a violation that was not rerun in a fresh process counts only if another defect was reproduced there", () => {
+test("a lock search reports unconfirmed violations only if it has confirmed at least one defect in a fresh process", () => {
   const violated = { ...notTested("liveness"), state: "violated" };
   const table = tableOf([
     { findings: [stuck, twoHolders], properties: [violated] },
@@ -63,7 +63,7 @@ test("a search keeps the first example of each failure that no lock can prevent"
   expect([...tableOf([{ findings: [twoHolders, ...limits] }]).limits.values()]).toEqual([limits[0], limits[2]]);
 });
 
-test("a property is not applicable only if it applied to no schedule", () => {
+test("a lock search lists a property as not applicable only if it applied to none of its schedules", () => {
   const table = tableOf([
     { leftOut: ["fencing: no tokens", "renewal: short jobs"] },
     { leftOut: ["fencing: other"], properties: [held("renewal"), held("mine")] },

@@ -152,7 +152,7 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("exclusion"), m: held })).toEqual(["failed", "missed", "as expected"]);
   });
 
-  test("the checks' self-test accepts a mere warning only for a harmless bug", () => {
+  test("the self-test of Holdfast's checks accepts a warning instead of a violation only if the broken lock's bug is harmless", () => {
     const warned = { ...held, checks: ["ownership"] };
     expect(judged({ b: warned, m: held })).toEqual(["failed", "missed", "as expected"]);
     const harmless = [{ ...broken, isHarmless: true }];
@@ -164,7 +164,7 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("ownership"), m: broke("hygiene") })).toEqual(["failed", "as expected", "false alarm"]);
   });
 
-  test("the checks' self-test is unknown if a broken lock's scenario did not occur, but not if a correct lock's did not", () => {
+  test("the self-test of Holdfast's checks is UNKNOWN if a scenario did not occur as planned for a broken lock, but not for a correct lock", () => {
     expect(judged({ b: unreached, m: held })).toEqual(["unknown", "not reached", "as expected"]);
     expect(judged({ b: broke("ownership"), m: unreached })).toEqual(["passed", "as expected", "not reached"]);
     expect(judged({ b: broke("ownership"), m: { ...unreached, verdict: "not-applicable" } })).toEqual([

@@ -25,7 +25,7 @@ describe("a matrix cell's plan", () => {
     expect(new Set([1, 2, 3, 4, 5, 6, 7, 8].map(targets))).toEqual(new Set(["worker:1", "worker:2"]));
   });
 
-  test("the plan of a lock-scenario test keeps the queue away from the faults, and has the servers that the lock needs", () => {
+  test("the plan of a lock-scenario test gives the job queue its own Redis, away from the faults, and has the servers that the lock needs", () => {
     expect(plan).toMatchObject({ topology: "single", queueOn: "own", proxied: true });
     const quorum = lockOf("q", { capabilities: { ...fenced, fencing: "none", nodes: 5 } });
     expect(planMatrixCell(cellOf(quorum, scenarioOf("s")), workloads)).toMatchObject({ topology: "redlock" });

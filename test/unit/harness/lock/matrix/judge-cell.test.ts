@@ -171,7 +171,7 @@ describe("detecting a busy machine", () => {
     expect(whyMachineTooBusy(round([command(100, 99), command(500, 400)]), plan)).toBeUndefined();
   });
 
-  test("the detection of an overloaded machine ignores slightly late, initial and event-triggered faults", () => {
+  test("the detection of an overloaded machine ignores faults that are only slightly late, planned for time 0, or triggered by an event", () => {
     expect(whyMachineTooBusy(round([fault(1_000 + MAX_START_DELAY_MS - 1, 1_000)]), plan)).toBeUndefined();
     expect(whyMachineTooBusy(round([fault(900, null)]), plan)).toBeUndefined();
     expect(whyMachineTooBusy(round([fault(900, 0)]), plan)).toBeUndefined();

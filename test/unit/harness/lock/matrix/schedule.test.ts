@@ -105,7 +105,7 @@ const tookS = ({ scenario }: LockScenarioCell) => MEASURED.find(([name]) => name
 /** No schedule can be shorter. */
 const minS = cells.reduce((sum, cell) => sum + estimateCpuWeight(cell, 0, CAPACITY) * tookS(cell), 0) / CAPACITY;
 
-test("the matrix scheduler runs all tests in little more than the ideal time, without a long tail", async () => {
+test("the matrix scheduler finishes within 10% of the ideal time, and keeps several tests running until near the end", async () => {
   const { endS, runningAt } = await play(cells, tookS);
   expect(endS).toBeLessThan(minS * 1.1);
   expect(runningAt(endS - 30)).toBeGreaterThan(3);
@@ -242,7 +242,7 @@ describe("running weighted tasks concurrently", () => {
   });
 });
 
-test("a semaphore admits the next waiter on release, and ignores a second release", async () => {
+test("the scheduler's semaphore admits the next waiter on release, and tolerates a repeated release", async () => {
   const enter = createSemaphore(1);
   const leave = await enter();
   let inside = false;
@@ -263,7 +263,7 @@ test("a semaphore admits the next waiter on release, and ignores a second releas
 const queueOf = (...weights: number[]): QueuedTask<number>[] => weights.map((item) => ({ item, overtaken: 0 }));
 const itself = (weight: number) => weight;
 
-test("the scheduler takes the first task that fits, from the earliest queue", () => {
+test("the task scheduler takes the first task that fits the free capacity, from the first queue that has one", () => {
   const [again, first] = [queueOf(5, 2), queueOf(1, 3)];
   expect(takeNextTask([again, first], 3, itself)).toBe(2);
   expect(takeNextTask([again, first], 3, itself)).toBe(1);
@@ -337,7 +337,7 @@ test("a test that a busy machine delayed takes a larger share of the concurrency
   expect(estimateCpuWeight(single, 3, 2)).toBe(2);
 });
 
-test("the concurrency limit shrinks once per batch of delayed tests, and grows while tests run on time", () => {
+test("the matrix scheduler lowers its concurrency limit once per batch of delayed tests, and raises it while tests run on time", () => {
   let now = 0;
   const room = createAdaptiveConcurrencyLimit(8, () => now);
   expect(room.capacity()).toBe(8);
@@ -356,7 +356,7 @@ test("the concurrency limit shrinks once per batch of delayed tests, and grows w
   expect(room.capacity()).toBeCloseTo(3.2);
 });
 
-test("the machine counts as busy for a while after a late timer", () => {
+test("the matrix scheduler treats the machine as busy for a short time after one of its timers fires late", () => {
   let now = 0;
   let tick: () => void = () => {};
   let everyMs = 0;

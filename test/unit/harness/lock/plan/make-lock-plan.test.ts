@@ -200,7 +200,7 @@ describe("the plan of a lock experiment", () => {
     ).toBe("own");
   });
 
-  test("faults reach a queue whose own lock is under test, unless they would destroy the queue", () => {
+  test("faults also hit the job queue's Redis if the queue's own lock is under test, unless they would delete its jobs", () => {
     expect(makeLockPlan(experiment({ lockInQueue: true })).queueOn).toBe("lock");
     expect(makeLockPlan(experiment({ lockInQueue: true, faultText: "redis-flush(at=1s)" })).queueOn).toBe("own");
   });

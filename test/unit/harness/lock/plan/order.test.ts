@@ -10,12 +10,12 @@ test("two compared locks alternate their order across rounds, as ABBA", () => {
   ]);
 });
 
-test("a single lock has the same order in every round", () => {
+test("the run order of a plan with a single lock lists that lock in every round", () => {
   expect(latinSquareRunOrders(1, 2)).toEqual([[0], [0]]);
 });
 
 test.each([2, 3, 4, 5, 6, 7])(
-  "with %d locks and baselines, each takes every position, and follows every other, equally often",
+  "across rounds, each of %d locks or baselines runs equally often in every position, and directly after every other",
   (arms) => {
     const rounds = arms % 2 === 0 ? arms : 2 * arms;
     const orders = latinSquareRunOrders(arms, rounds);

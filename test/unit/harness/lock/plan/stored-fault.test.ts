@@ -35,7 +35,7 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
 ])(
-  "validating a stored plan's fault %s on %s with the parameters %o gives: %s",
+  "a stored plan's fault is validated against its definition (%s on %s with the parameters %o: %s)",
   (name, target, parameters, mistake) => {
     const fault = faultOf(name, target, parameters);
     const [first] = listFaultErrors(fault, definitionOf(name));
@@ -43,7 +43,7 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   },
 );
 
-test("an instantaneous fault cannot have a duration", () => {
+test("a stored plan is invalid if it gives a duration to an instantaneous fault such as a worker kill", () => {
   const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };
   expect([...listFaultErrors(fault, definitionOf(fault.name))]).toEqual([
     expect.stringContaining("cannot have a duration (forMs)"),

@@ -31,7 +31,7 @@ test("a killed run's duration ends at its last recorded event", async () => {
   expect((await withRecordedDuration(killed, folderOfKilledRun(3_200, 4_100, 17))).durationMs).toBe(4_100);
 });
 
-test("a run's duration is unchanged if it has no events, or is already known", async () => {
+test("rechecking a stored run leaves its duration unchanged if that is already known, or if the run has no events", async () => {
   expect(await withRecordedDuration(killed, folderOfKilledRun())).toBe(killed);
   const whole = { ...killed, durationMs: 9_000 };
   expect(await withRecordedDuration(whole, folderOfKilledRun(3_200))).toBe(whole);

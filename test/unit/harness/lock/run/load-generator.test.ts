@@ -40,7 +40,7 @@ test("the load generator sends no job early, and records each with its planned t
   }
 });
 
-test("the load is an open loop: an unresponsive queue does not delay later jobs", async () => {
+test("the load generator sends later jobs on time even if the queue does not respond (open loop)", async () => {
   const { events, options } = harness(() => new Promise(() => {}));
   const production = produceJobs([arrival("a", 0), arrival("b", 2_000)], options);
   await production.sent;
@@ -71,6 +71,6 @@ test.each(refusals)(
   },
 );
 
-test("the load generator's warm-up completes", async () => {
+test("the load generator's warm-up runs without an error", async () => {
   await expect(warmUpProducer()).resolves.toBeUndefined();
 });

@@ -96,7 +96,7 @@ describe("tracing Lua scripts", () => {
     ]);
   });
 
-  test("a script without declared keys is traced by its inner commands", () => {
+  test("the Redis command trace finds the keys of a Lua script that declares none from the commands that the script runs", () => {
     expect(brief(traced("c1 eval text 0 t1", "lua del p:lock:a")).slice(1)).toEqual([["a", "lua", "DEL", "t1"]]);
   });
 

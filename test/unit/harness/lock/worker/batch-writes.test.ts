@@ -20,7 +20,7 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("with write batching, commands sent before connecting are answered", async () => {
+test("a Redis client with write batching gets replies to commands that it sent before it was connected", async () => {
   expect(await client.ping()).toBe("PONG");
 });
 
@@ -48,7 +48,7 @@ test("with write batching, losing a connection in the middle of a batch does not
   expect(await client.get("b")).toBe("1");
 });
 
-test("writes are still batched after a reconnect", async () => {
+test("a Redis client's writes are still batched after it reconnects", async () => {
   const answer = client.get("b");
   expect(client.stream.writableCorked).toBe(1);
   await answer;

@@ -73,14 +73,14 @@ test("with --rate max and a hold time, the start of each acquire is recorded as 
   }
 });
 
-test("an unsuccessful acquire is recorded, and not released", async () => {
+test("a worker records an unsuccessful acquire, and does not call release for it", async () => {
   const refused = await entriesOf({ acquire: () => ({ outcome: "refused" }) });
   expect(refused.map(({ op, phase }) => `${op} ${phase}`)).toEqual(new Array(4).fill("acquire fail"));
   const unknown = await entriesOf({ acquire: () => ({ outcome: "indeterminate", error: new Error("timeout") }) });
   expect(unknown.slice(4).map(({ op, phase }) => `${op} ${phase}`)).toEqual(new Array(4).fill("acquire info"));
 });
 
-test("only timers and sockets opened after the start count as leaks, once each", async () => {
+test("a worker's leak check reports only timers and sockets that were opened after it started, once each", async () => {
   const open = ["PipeWrap", "Timeout"];
   const leftovers = watchLeakedHandles(() => [...open]);
   expect(await leftovers(0)).toEqual([]);
@@ -88,7 +88,7 @@ test("only timers and sockets opened after the start count as leaks, once each",
   expect(await leftovers(0)).toEqual(["Timeout", "TCPSocketWrap"]);
 });
 
-test("an existing client that switches from connecting to waiting for a retry is not a leak", async () => {
+test("a worker's leak check does not report an existing client that switches from connecting to waiting for a retry", async () => {
   let open = ["TCPSocketWrap"];
   const leftovers = watchLeakedHandles(() => open);
   open = ["Timeout"];
@@ -97,7 +97,7 @@ test("an existing client that switches from connecting to waiting for a retry is
   expect(await leftovers(0)).toEqual(["Timeout"]);
 });
 
-test("a socket that closes within the time limit is not a leak", async () => {
+test("a worker's leak check does not report a socket that closes within the time limit", async () => {
   const open = ["PipeWrap"];
   const leftovers = watchLeakedHandles(() => [...open]);
   open.push("TCPSocketWrap");
@@ -105,7 +105,7 @@ test("a socket that closes within the time limit is not a leak", async () => {
   expect(await leftovers(10_000)).toEqual([]);
 });
 
-test("the wait for leaked handles to close counts each poll as 10 ms, however late it runs", async () => {
+test("a worker's leak check counts each poll as 10 ms of its time limit, however late the poll runs", async () => {
   let looks = 0;
   const leftovers = watchLeakedHandles(() => {
     looks += 1;
@@ -115,7 +115,7 @@ test("the wait for leaked handles to close counts each poll as 10 ms, however la
   expect(looks).toBe(1 + 6);
 });
 
-test("a real timer counts as a leak until it is cleared", async () => {
+test("a worker's leak check reports a real timer until it is cleared", async () => {
   const leftovers = watchLeakedHandles();
   // Several, since a timer of the test runner may end meanwhile.
   const timers = Array.from({ length: 10 }, () => setInterval(() => {}, 10_000));

@@ -137,7 +137,7 @@ test("a worker acquires, checks for redelivery, works, acknowledges and releases
   expect(await steps({})).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
 
-test("simultaneous jobs all journal their acquire before the first command is sent", async () => {
+test("a worker records the acquire calls of simultaneous jobs in its event journal before it sends the first one", async () => {
   const log = await steps({}, { deliveries: 2 });
   expect(log.slice(0, 6)).toEqual([
     ...["deliver ok", "acquire invoke", "deliver ok", "acquire invoke"],
@@ -145,7 +145,7 @@ test("simultaneous jobs all journal their acquire before the first command is se
   ]);
 });
 
-test("an acquire's duration is recorded for every outcome", async () => {
+test("a worker records an acquire's duration, whatever its outcome", async () => {
   const took: unknown[] = [];
   const error = new Error("x");
   for (const outcome of ["granted", "refused", "failed", "indeterminate"] as const)
@@ -195,7 +195,7 @@ test("if a delivery is stale or cannot be checked, the lock is released without 
   ]);
 });
 
-test("an acknowledgement is tried again until it is confirmed", async () => {
+test("a worker retries a job's acknowledgement until the queue confirms it", async () => {
   const log = await steps({ acks: [new Error("reset"), true] });
   expect(log.slice(-7)).toEqual(["ack invoke", "ack info", "ack ok", ...releasedDone]);
 });
@@ -208,14 +208,14 @@ test("a worker does not retry an acknowledgement that the queue rejected permane
   expect(after.slice(-2)).toEqual(["ack invoke", "ack fail gone"]);
 });
 
-test("an acknowledgement that is unconfirmed when the lease ends is unknown, and the lock is not released", async () => {
+test("if a job's acknowledgement is still unconfirmed when the lease ends, the worker records it as unknown and does not release the lock", async () => {
   const log = await steps({ acks: [new Error("reset")], plan: { ttlMs: 12, visibilityMs: 12 } });
   expect(log.at(-1)).toBe("ack info unknown");
   expect(log).not.toContain("> release");
 });
 
 test.for([{ renewal: "auto" }, { lease: "own" }])(
-  "a worker retries a job's acknowledgement and then releases a lock with %j, which may never expire by itself",
+  "a worker keeps retrying a job's acknowledgement past the TTL and then releases the lock, if the lock may never expire by itself (%j)",
   async (capabilities) => {
     const acks = [new Error("reset"), new Error("reset"), new Error("reset"), new Error("reset"), true];
     const log = await steps({ acks, capabilities, plan: { ttlMs: 1, visibilityMs: 3 } });
@@ -223,7 +223,7 @@ test.for([{ renewal: "auto" }, { lease: "own" }])(
   },
 );
 
-test("a job that outlived its lease is acknowledged anyway", async () => {
+test("a worker acknowledges a finished job even if its lock's lease has expired", async () => {
   const log = await steps({ plan: { ttlMs: 0 } });
   expect(log).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
@@ -248,7 +248,7 @@ test.each([
 });
 
 test.each([true, undefined, null, { outcome: "ok" }, { outcome: "granted" }])(
-  "an acquire that returns %j is reported as a contract breach, with the file and the expected result",
+  "a lock whose acquire() returns the invalid value %j gets an error that names its file and the expected result",
   async (grant) => {
     const log = await steps({ grant: (async () => grant)() as never });
     expect(log.find((line) => line.startsWith("!"))).toMatch(
@@ -345,7 +345,7 @@ test.each([
   [{ outcome: "not-owner", error: null }, []],
   [{ outcome: "failed", error: new Error("down") }, ["down"]],
   [{ outcome: "unknown", error: undefined }, ["undefined"]],
-])("for the release result %o, a worker records the errors %j", async (release, recorded) => {
+])("a worker records an error only for a release that failed or has an unknown outcome (%o: %j)", async (release, recorded) => {
   const errors = [];
   await steps({ release }, { errors });
   expect(errors).toEqual(recorded);

@@ -51,7 +51,7 @@ test.runIf(await canBindAddresses(["127.0.1.2"]))(
   },
 );
 
-test("a worker does not bind a source address for other ports", async () => {
+test("a worker does not bind a source address to connections that do not go to the fault proxy", async () => {
   const [bound, free] = [await mirror(), await mirror()];
   identifyConnectionsToProxy({ localAddress: "127.0.1.2", ports: [bound] });
   expect(await askFrom(createConnection({ port: free, host: "127.0.0.1" }))).toBe("+127.0.0.1");
@@ -125,7 +125,7 @@ test("a lock's startup smoke test accepts a release whose outcome is unknown", a
   expect(release).toHaveBeenCalledOnce();
 });
 
-test("a lock that always throws without contention is rejected with its own error", async () => {
+test("a lock that always throws in its startup smoke test is rejected with its own error message", async () => {
   const fail = () => Promise.reject(new Error("no URL"));
   await expect(triedWith(fail)).rejects.toThrow('acquire threw "no URL"');
   await expect(triedWith(async () => ({ outcome: "granted", token: "t1" }), fail)).rejects.toThrow(

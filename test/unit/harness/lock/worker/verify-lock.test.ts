@@ -12,7 +12,7 @@ const verify = (over: object) => validateLockInterface({ ...lock, ...over }, "my
 const saying = (over: object) => () => verify({ capabilities: { ...lock.capabilities, ...over } });
 const naming = (redisKeys: (key: string) => unknown) => () => verify({ redisKeys });
 
-test("a lock that follows the contract is accepted", () => {
+test("validating a user's lock accepts one that implements the lock interface", () => {
   expect(verify({})).toMatchObject({ capabilities: lock.capabilities });
   expect(verify({ capabilities: {} })).toBeDefined();
   expect(verify({ redisKeys: () => [] })).toBeDefined();
@@ -28,11 +28,11 @@ test.each([
   [{ client: 3 }, 'client: 3, and it must be a string such as "ioredis 6"'],
   [{ decides: "no" }, 'decides: "no", and it must be true or false'],
   [{ budgetMs: -1 }, "budgetMs: -1, and it must be a number of ms above 0"],
-])("the capabilities %j are rejected, with the given and the allowed values", (over, flaw) => {
+])("a lock that declares the invalid capabilities %j is rejected with the given and the allowed values", (over, flaw) => {
   expect(saying(over)).toThrow(`the \`capabilities\` of my.ts say ${flaw}`);
 });
 
-test("manual renewal requires an extend method", () => {
+test("a lock that declares manual renewal is rejected if it has no extend method", () => {
   expect(saying({ renewal: "manual" })).toThrow("my.ts declares manual renewal, but its lock has no `extend`");
 });
 
@@ -61,6 +61,6 @@ test.each([
     () => [{ node: 0, db: 0, key: "k" }],
     'redisKeys of my.ts returned [{"node":0,"db":0,"key":"k"}]; the first node has the number 1',
   ],
-])("an invalid redisKeys result is rejected: %s", (redisKeys, flaw) => {
+])("a lock whose redisKeys() throws or returns an invalid value is rejected: %s", (redisKeys, flaw) => {
   expect(naming(redisKeys)).toThrow(flaw);
 });

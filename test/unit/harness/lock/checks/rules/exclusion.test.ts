@@ -25,7 +25,7 @@ const message = (events, setting?) => found(events, setting)[0]?.message;
 describe("who counts as a holder", () => {
   const expired = hold(1, 100, 5_000);
   rule(
-    "an expired holder does not mask an overlap of two valid holders",
+    "two lock holders with valid leases are reported even if a third holder's lease has expired",
     (atMs) => said([expired, hold(2, 2_000, 2_500), hold(3, atMs, 2_900)]),
     [2_499, `${BROKEN}, ${EXPIRED}`],
     [2_500, EXPIRED],
@@ -150,7 +150,7 @@ describe("the lease of a lock that does not renew itself", () => {
     [1_599, EXPIRED],
   );
   rule(
-    "a non-renewing lock's lease begins earlier on real servers, by twice the trace's timestamp error",
+    "on real servers, a non-renewing lock's lease is assumed to begin earlier, by twice the timestamp error of the command trace",
     at(hold(1, 700, 3_000, waited), { real: true }),
     [1_498, BROKEN],
     [1_499, EXPIRED],
@@ -228,7 +228,7 @@ describe("the lease of a lock that renews itself", () => {
     [[silent, { detail: { watchesLease: true } }], BROKEN],
   );
   rule(
-    "a self-renewing lock may lose its lease only to an outage that leaves at most 60% of the TTL",
+    "a self-renewing lock is excused for losing its lease only by an outage that leaves it at most 60% of the TTL in which to renew",
     (fault) => said([overdue, fault], silent),
     [pause(200, 500), EXPIRED],
     [pause(200, 499), BROKEN],
@@ -377,7 +377,7 @@ describe("the cause of two concurrent lock holders", () => {
     [[351, true], BROKEN],
   );
   rule(
-    "an ordinary release soon after another job's grant is neither an early release nor a shared token",
+    "two simultaneous holders are not diagnosed as an early release or a shared token because the first releases soon after the second's grant",
     ([number, releaseMs]) =>
       said([hold(1, 100, releaseMs), hold(number, 300, 700, { ...untraced, job: "j2" })], { real: true }),
     [[2, 305], BROKEN],
@@ -399,7 +399,7 @@ describe("the cause of two concurrent lock holders", () => {
     [[2, 305, "t1"], BROKEN],
   );
   rule(
-    "a token that different workers share is not diagnosed as one token per process",
+    "two simultaneous holders with the same token are diagnosed as a per-process token only if they are in the same worker",
     (number) => said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" })]),
     [1, "same holder"],
     [2, BROKEN],
@@ -440,7 +440,7 @@ describe("the cause of two concurrent lock holders", () => {
   );
   const promised = hold(1, 200, 3_000, { ...untraced, asked: 100, grant: { wallMs: 0, validUntilMs: 5_000 } });
   rule(
-    "a deadline beyond the TTL is blamed on a clock that jumped during the call",
+    "two holders are blamed on the clock if a jump during the acquire call made the lock report an expiry time beyond its TTL",
     ([fault, atMs = 1_100, setting]) => said([promised, hold(2, atMs, 2_000, untraced), fault], setting),
     [[clock(1, 100, 900)], CLOCK],
     [[clock(1, 200, 900)], CLOCK],
@@ -453,7 +453,7 @@ describe("the cause of two concurrent lock holders", () => {
   );
   const stepped = (...faults) => [hold(1, 100, 3_000), hold(2, 1_500, 2_000), faults];
   rule(
-    "stopped renewals are blamed on a clock jump if nothing else explains them",
+    "two holders after a lock stopped renewing are blamed on a clock jump if nothing else explains the missing renewals",
     (faults) => said(stepped(faults), auto),
     [clock(1, 1_100), CLOCK],
     [clock(1, 1_101), BROKEN],
@@ -568,7 +568,7 @@ describe("the mutual exclusion property", () => {
   const faulty = { rounds: [{ round: 1, order: [], arrivals: [], faults: [{ name: "worker-stop" }] }] };
   const NOBODY = "left out: no two workers requested the same lock";
   rule(
-    "the mutual exclusion property counts each job that requested a lock which another job had held",
+    "the mutual exclusion property counts as tested once for each job that requested a lock which another job had held",
     (more) => row("mutual exclusion", [hold(1, 100, 200), more]),
     [[], NOBODY],
     [attempt(2, [150, 160]), 1],

@@ -118,7 +118,7 @@ describe("the fencing counter", () => {
     [[expire(200), persist(300)], ""],
   );
   rule(
-    "a fencing token counter may expire if it starts at the current time, or if another key may be the counter",
+    "a fencing token counter may have a TTL if it starts at the current time, or if it is unclear which key is the counter",
     (events) => said([events, expire(105)]),
     [counted(1e9), ""],
     [counted(1e9 - 1), EXPIRES],
@@ -178,7 +178,7 @@ describe("a write with a fencing token", () => {
 
 const declares = { fencing: "counter" };
 rule(
-  "the fencing property counts each token of a mutex that declares fencing",
+  "the fencing property counts as tested once per issued token, and applies only to a single-holder lock that declares fencing",
   ([events, lock]) => row("fencing", events, { lock }),
   [[[fenced(1, 100, 1), hold(2, 300, 400)], declares], 1],
   [[fenced(1, 100, 1), {}], "left out: the lock has no tokens"],

@@ -10,7 +10,7 @@ describe("finding classes", () => {
     lockCheckers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
   const OUTLIVED = ["exclusion: expired hold", "late effects: after a long stop", "late effects: after the promise"];
   rule(
-    "each kind of finding has exactly the expected flags for when it is tolerated",
+    "the flags that decide when a finding is tolerated are set on exactly the expected kinds of finding",
     flagged,
     ["outlivedLease", OUTLIVED],
     ["harmlessWhenFenced", [...OUTLIVED, "validity: dead grant"]],
@@ -72,7 +72,7 @@ describe("a finding", () => {
   const leftByRefusal = [attempt(3, [100, 110], { job: "j3" }), sent(3, 105, "SET k1 t3 NX PX 1000")];
   const refusals = [2_000, 4_000].map((atMs) => attempt(2, [atMs, atMs + 10], { job: `r${atMs}` }));
   rule(
-    "a warning is listed with the violation that it explains",
+    "a warning moves to the list of findings if it explains a violation",
     (events) => places(judge(events)),
     [leftByRefusal, [[], ["left by a refusal"], []]],
     [
@@ -84,9 +84,9 @@ describe("a finding", () => {
       [["no grant"], ["left by a refusal"], []],
     ],
   );
-  test("a warning that explains another violation does not fail its own property", () =>
+  test("a warning does not fail the property that it belongs to, even if it explains a violation of another property", () =>
     expect(row("release", [left, refusals])).toBe(1));
-  test("the timelines of a finding and of its cause show the same occurrence", () => {
+  test("if a problem occurred several times and caused another finding, its timeline shows the occurrence that caused it", () => {
     const other = [attempt(3, [10, 20], { job: "j4", key: "k2" }), sent(3, 15, "SET k2 t3 NX PX 1000", { key: "k2" })];
     expect(judge([other, leftByRefusal, refusals]).findings[1]).toMatchObject({
       count: 2,
@@ -95,12 +95,12 @@ describe("a finding", () => {
   });
   const dead = hold(1, 1_200, 1_500, { asked: 100 });
   rule(
-    "a finding is attributed to a failure that no lock can prevent only if it is unavoidable itself",
+    "a finding is linked to an unavoidable failure as its cause only if the finding is unavoidable too",
     (setting) => about(/expired hold/).found([dead, hold(2, 1_150, 1_400)], setting)[0].causedBy,
     [excusing, "validity: dead grant"],
     [{}, undefined],
   );
-  test("wrong lock behavior is a violation before Redis loses writes, and tolerated afterwards", () => {
+  test("two simultaneous lock holders are a violation before Redis loses writes, and tolerated afterwards", () => {
     const overlap = (atMs) =>
       [1, 2].map((number) => hold(number, atMs + number, atMs + 100, { job: `j${atMs}`, nodes: [] }));
     expect(judge([overlap(100), during("redis-flush", "node:1", 500), overlap(900)], excusing)).toMatchObject({
@@ -177,7 +177,7 @@ describe("two executions of a job", () => {
     [ack("info", "gone"), "sequential"],
   );
   rule(
-    "two executions of a job are counted from the effect log, or else from confirmed effects that were not fenced off",
+    "a job's executions are counted from the shared log of side effects, or else from confirmed side effects that fencing did not reject",
     (events) => said([works(1, 100, [150, 200]), events]),
     [works(2, 300, [310]), ""],
     [[works(2, 300, [310]), witnessed(900, "j1/2@2.1")], "sequential"],

@@ -11,7 +11,7 @@ const state = (history, workers = 2) => {
 const [first, refusal, second] = [hold(1, 10, 50), attempt(2, [20, 21]), hold(3, 60, 70)];
 
 rule(
-  "the progress property passes only after a successful acquire and, under contention, one that follows a refusal",
+  "the progress property passes only if an acquire succeeded and, under contention, one succeeded after a refusal",
   ([history, workers]) => state(history, workers),
   [[[refusal]], "not tested: The lock was never granted."],
   [[[first, refusal]], has("No worker got the lock after")],
@@ -21,7 +21,7 @@ rule(
 );
 
 rule(
-  "progress is not tested if a free key is refused ten times over the last tenth of a round",
+  "the progress property is reported as not tested if a free lock is refused ten times, over at least a tenth of the round, at its end",
   ([length, everyMs]) => {
     const last = Array.from({ length }, (_, at) =>
       attempt(4, [100 + at * everyMs, 101 + at * everyMs], { job: `late${at}` }),

@@ -167,7 +167,7 @@ describe("a job that is not done", () => {
     [[2_601, during("redis-clock", "node:1", 5)], expect.stringMatching(/round\.$/)],
   );
   rule(
-    "the jobs property counts each completed job",
+    "the property that every job is done counts as tested once for each completed job",
     ([events, plan]) => row("jobs", events, { plan }),
     [[other(100, 200)], 1],
     [[other(100, 200), { load: { kind: "max" } }], "left out: --rate max has none"],
@@ -214,7 +214,7 @@ describe("a worker process", () => {
     ["crashed", "unplanned exit"],
   );
   rule(
-    "a worker process probably died of an unhandled error if it printed one and exited with code 1",
+    "a worker's crash is diagnosed as a probable unhandled error if it printed an error and exited with code 1",
     (detail) => cause([ends("crashed", detail)]),
     [{ code: 1, stderr: "TypeError: x" }, has("observed: The worker printed an error")],
     [{ code: 2, stderr: "TypeError: x" }, ""],
@@ -248,7 +248,7 @@ describe("a worker process", () => {
     ].map((detail) => [ends("crashed", detail)]);
     expect([...reports, ...exits, heaps(30, 60 * MB)].map((events) => story(events)).join("\n\n")).toMatchSnapshot();
   });
-  test("the no-crash property counts each worker process once", () =>
+  test("the no-crash property reports the number of worker processes that it checked, counting each once", () =>
     expect([
       row("no crash", [hold(2, 5, 6, untraced)]),
       row("no crash", [hold(2, 5, 6)], { plan: { workers: 1 } }),

@@ -45,7 +45,7 @@ describe("an extra failure test (trial) of a lock", () => {
   );
   const failed = { ...during("redis-flush", "node:1", 900)[0], error: "refused" };
   rule(
-    "an extra failure test of a lock makes the run inconclusive if it is inconclusive itself, unless it only replays a defect",
+    "an inconclusive extra failure test makes the whole lock run inconclusive, unless that test only replays a defect",
     (trial) => judged(quiet, [quiet, failed], { trial }).doubts,
     [
       {},
@@ -113,7 +113,7 @@ describe("merging a run's rounds, trials and searches", () => {
   );
   const same = { check: "ownership", class: "unguarded" };
   rule(
-    "a warning is dropped if the same lock has it as a violation",
+    "a lock's warning is dropped if the same problem is also reported as a violation of that lock",
     (one) => classes(searched(unguarded, one, finding({ class: "same holder" })).warnings),
     [finding(same), []],
     [finding({ ...same, arm: "other" }), ["unguarded"]],
@@ -173,7 +173,7 @@ describe("a lock run's result", () => {
     });
     expect(result(quiet).warnings).toEqual([]);
   });
-  test("a lock run's result counts the duplicates that the redelivery check and each lock prevented", () => {
+  test("a lock run's result counts how many duplicate jobs the redelivery check prevented, and how many each lock prevented", () => {
     const twice = (count) =>
       Array.from({ length: count }, (_, job) =>
         [1, 2].map((number) => witnessed(10 * job + number, `j${job}/${number}@${number}.1`)),

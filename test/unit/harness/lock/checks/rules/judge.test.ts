@@ -47,7 +47,7 @@ describe("Redis losing writes", () => {
     [300.001, "deleted"],
   );
   rule(
-    "lock failures after Redis loses writes are tolerated only if the plan sets excusesLimits",
+    "lock failures after Redis loses writes are tolerated only if the plan tolerates unavoidable failures",
     (excusesLimits) => exclusion([twoHolders, flush(50)], { plan: { excusesLimits } }),
     [true, "lost writes: broken promise"],
     [false, "broken promise"],
@@ -67,7 +67,7 @@ describe("Redis losing writes", () => {
     [answered(attempt(1, [500, 510], { outcome: "failed" }), "acquire", { error: "NOSCRIPT" }), "forgotten script"],
   );
   rule(
-    "a failure caused by an expired lease keeps that reason, even if Redis also lost writes",
+    "a tolerated failure is attributed to an expired lease if there was one, even if Redis also lost writes",
     (events) => exclusion([flush(50), events], excusing),
     [overdue, "outlived lease: expired hold"],
     [twoHolders, "lost writes: broken promise"],
@@ -84,7 +84,7 @@ describe("failures that no lock can prevent", () => {
     [{ defect: "validity: dead grant" }, "dead grant"],
   );
   rule(
-    "an unavoidable redelivery is always tolerated",
+    "a duplicate job that no lock can prevent is tolerated, even in a regression test that looks for it",
     (setting) => about(/^duplicates/).said(twice, setting),
     [{}, "redelivery: inherent"],
     [{ defect: "duplicates: inherent" }, "redelivery: inherent"],
@@ -100,7 +100,7 @@ describe("failures that no lock can prevent", () => {
     [{ scenario: { reach: [] } }, "expired hold"],
   );
   rule(
-    "a failure is tolerated, with its own reason, if it is one of those that the scenario causes on purpose",
+    "a failure that the scenario causes on purpose is tolerated, and attributed to lost writes if Redis lost any",
     (events) =>
       exclusion(events, {
         scenario: {
@@ -168,7 +168,7 @@ describe("failures that no lock can prevent", () => {
     [[fencedWrite, {}], "dead grant"],
   );
   rule(
-    "a lock's result has `broke` set after any violation, and after any unavoidable failure except a redelivery",
+    "a lock is marked as having failed (`broke`) after any violation, and after any unavoidable failure except a redelivered job",
     ([events, setting]) => judge(events, setting).broke,
     [[twoHolders, {}], true],
     [[overdue, excusing], true],
@@ -201,7 +201,7 @@ describe("warnings", () => {
 describe("the property table", () => {
   const scenario = { reach: [] };
   rule(
-    "a property passes only if something tested it",
+    "a lock's property passes only if the run exercised it at least once",
     (events) => row("release", events, { plan: { trace: true } }),
     [[hold(1, 100, 200), hold(2, 300, 400)], 2],
     [[hold(1, 100, 200)], 1],
@@ -242,7 +242,7 @@ describe("the property table", () => {
     expect(judge(busy).doubts).toMatchObject([{ arm: "set-nx" }]);
   });
   rule(
-    "a reason for an inconclusive result affects only its own lock and property, and never overrides a violation",
+    "a reason for an inconclusive result marks only the lock and property that it names as not tested, and never overrides a violation",
     ([doubt, state]) =>
       markInconclusive([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!
         .state,
@@ -252,7 +252,7 @@ describe("the property table", () => {
     [[{ property: "q" }, "held"], "held"],
     [[{}, "violated"], "violated"],
   );
-  test("each lock gets one not-guaranteed line per kind of unavoidable failure", () => {
+  test("the report lists each kind of failure that no lock can prevent once per lock, as not guaranteed", () => {
     const of = (arm, limit, property) => ({ arm, limit, property, message: "its own" });
     const limits = [
       of("a", "lost writes", "p"),
@@ -336,7 +336,7 @@ describe("a failure scenario on a machine that may be overloaded", () => {
     },
   });
   rule(
-    "no property passes unless the scenario ran as planned",
+    "no property of a lock passes unless the situations that the failure scenario requires occurred",
     ([events, setting]) => row("release", [hold(1, 100, 200), events], setting),
     [[[], needs(true)], 1],
     [[[], needs(false)], "not tested: A situation that this test requires did not occur: a pause; a job."],

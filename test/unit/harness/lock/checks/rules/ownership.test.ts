@@ -25,7 +25,7 @@ describe("a change to a holder's key by another worker", () => {
   );
   const auto = { lock: { renewal: "auto" } };
   rule(
-    "a self-renewing holder owns its key for the plan's TTL after its own last command",
+    "the ownership check treats a self-renewing lock's key as its holder's for the requested TTL after the holder's last command",
     ([more, atMs, real]) => said([victim(9_000, { ttlMs: 5_000 }), more, del(atMs)], { ...auto, real }),
     [[[], 2_998], "deleted"],
     [[[], 2_999], ""],
@@ -118,7 +118,7 @@ describe("a change to a holder's key by its own worker", () => {
     [[sent(2, 2_050, "PEXPIRE k1 1000"), { real: true }], ""],
     [[del(2_040, 2), { real: true }], UNGUARDED],
   );
-  test("an unchecked DEL of a sorted set gets no warning", () =>
+  test("a holder's DEL of its lock key without an owner check gets no warning if the key is a sorted set", () =>
     expect(said([victim(2_900, untraced), sent(2, 2_000, "ZADD k1 1 a"), del(2_900, 2)])).toBe(""));
   test("the messages and timelines reported for a worker's unsafe changes to its own lock keys match the snapshot", () =>
     expect(
@@ -160,7 +160,7 @@ describe("the cause of an ownership violation", () => {
     [[2, "t1", "t2"], has("observed: The ownership check passed")],
     [[2, "t1", "t1"], ""],
   );
-  test("an unchecked DEL also needs a new token if both holders wrote the same value", () =>
+  test("the diagnosis of a DEL without an owner check also mentions the token if both holders wrote the same value", () =>
     expect(["t1", "t2"].map((value) => cause([first(1, value), victim(), del()]))).toEqual([
       BLIND,
       has("the same value"),
@@ -214,7 +214,7 @@ describe("a check-then-set acquire", () => {
   ];
   const lacksNx = (events) => found(events).map((one) => [one.class, one.diagnosis.cause.includes("lacks NX")]);
   rule(
-    "a check-then-set acquire is diagnosed as lacking NX if it found the key free, whatever its value and whoever holds the key",
+    "an acquire that reads the key and then sets it is diagnosed as lacking NX if it found the key free, whatever value it wrote",
     lacksNx,
     [racing(1_999, "t1"), [["replaced", true]]],
     [racing(1_999, "t2"), [["replaced", true]]],
@@ -269,7 +269,7 @@ describe("the late release of another job", () => {
 });
 
 rule(
-  "ownership passes only after a release while another holder has the key",
+  "the ownership property passes only if a worker released a lock while another holder had its key",
   (releaseMs) => row("ownership", [hold(1, 100, releaseMs, { keeps: true }), hold(2, 2_000, 2_900)]),
   [1_900, has("left out: no worker released a lock while another holder had its key")],
   [2_500, 2],

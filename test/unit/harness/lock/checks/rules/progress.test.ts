@@ -80,68 +80,68 @@ describe("a refused acquire", () => {
     );
   const manual = { lock: { renewal: "manual" } };
   const failed = (events) => answered(events, "release", { phase: "fail", outcome: "failed" });
-  takenUntil("the release returns", 300, hold(1, 100, 0, { ...untraced, release: [200, 300] }));
-  takenUntil("then, by a clock that may be wrong", 320, [hold(1, 100, 300, untraced), remote(1, 20)]);
-  takenUntil("a late delete", 700, [hold(1, 100, 200, { keeps: true }), sent(1, 700, "DEL k1")]);
-  takenUntil("50 ms after the delete on real servers", 250, hold(1, 100, 200), { real: true });
-  takenUntil("the release, although the key stays", 200, hold(1, 100, 200, { keeps: true }));
-  takenUntil("a lease after a release that marks the key", 1_200, [
+  takenUntil("the holder's release call returns", 300, hold(1, 100, 0, { ...untraced, release: [200, 300] }));
+  takenUntil("the holder's release returns, plus the error of the holder's clock", 320, [hold(1, 100, 300, untraced), remote(1, 20)]);
+  takenUntil("its key is deleted, if that happens after the release", 700, [hold(1, 100, 200, { keeps: true }), sent(1, 700, "DEL k1")]);
+  takenUntil("50 ms after its key is deleted, on real servers", 250, hold(1, 100, 200), { real: true });
+  takenUntil("the holder's release, and no longer even if the key stays in Redis", 200, hold(1, 100, 200, { keeps: true }));
+  takenUntil("one TTL after a release that gives the key a new TTL instead of deleting it", 1_200, [
     hold(1, 100, 200, { keeps: true }),
     sent(1, 200, "PEXPIRE k1 9000"),
   ]);
-  takenUntil("a lease after the grant, if the release failed", 1_100, failed(hold(1, 100, 200, { keeps: true })));
+  takenUntil("one TTL after the grant, if the release failed", 1_100, failed(hold(1, 100, 200, { keeps: true })));
   takenUntil(
-    "a lease after that release, if the lock may renew",
+    "one TTL after a failed release, if the lock may have been renewed",
     1_300,
     failed(hold(1, 100, 0, { keeps: true, release: [200, 300] })),
     manual,
   );
-  takenUntil("a lease after it without a trace", 1_220, [failed(hold(1, 100, 200, untraced)), remote(1, 20)]);
+  takenUntil("one TTL plus the clock error after a failed release, if there is no command trace", 1_220, [failed(hold(1, 100, 200, untraced)), remote(1, 20)]);
   takenUntil(
-    "a lease after the last extension",
+    "one TTL after the holder's last extend call returned",
     1_400,
     hold(1, 100, undefined, { lost: 200, extend: [[190, 400]] }),
     manual,
   );
   takenUntil(
-    "a lease after a fault that may have held a renewal back",
+    "one TTL after the end of a fault that may have delayed a renewal",
     1_500,
     [hold(1, 100, undefined, { lost: 200 }), during("partition", "worker:1", 200, 500)],
     manual,
   );
   takenUntil(
-    "a lease after the loss, if that fault came later",
+    "one TTL after the holder was told that it lost the lock, ignoring a fault that began later",
     1_200,
     [hold(1, 100, undefined, { lost: 200 }), during("partition", "worker:1", 201, 500)],
     manual,
   );
   takenUntil(
-    "a lease after a wrapper's release that a fault may have met",
+    "one TTL after a withLock wrapper's release, if a fault may have hit that release",
     1_200,
     [hold(1, 100, 200, untraced), during("partition", "worker:1", 1_199, 1_300)],
     wrapper,
   );
   takenUntil(
-    "the release of a wrapper without such a fault",
+    "a withLock wrapper's release, if no fault began within one TTL of it",
     200,
     [hold(1, 100, 200, untraced), during("partition", "worker:1", 1_200, 1_300)],
     wrapper,
   );
-  takenUntil("the release of any other lock", 200, [
+  takenUntil("the release despite a later fault, if the lock is not a withLock wrapper", 200, [
     hold(1, 100, 200, untraced),
     during("partition", "worker:1", 500, 600),
   ]);
-  takenUntil("a lease after a key without a grant", 1_100, [sent(3, 100, "SET k1 x NX PX 9000")]);
-  takenUntil("a lease after an acquire of unknown outcome", 1_220, [
+  takenUntil("one TTL after a worker wrote its key without being granted the lock", 1_100, [sent(3, 100, "SET k1 x NX PX 9000")]);
+  takenUntil("one TTL plus the clock error after an acquire with an unknown outcome", 1_220, [
     attempt(1, [100, 200], { outcome: "indeterminate" }),
     remote(1, 20),
   ]);
-  takenUntil("a lease after a fault that met a refused acquire", 1_500, [
+  takenUntil("one TTL after the end of a fault that hit a refused acquire", 1_500, [
     attempt(1, [100, 200]),
     during("partition", "worker:1", 150, 500),
   ]);
   takenUntil(
-    "the longest lease that a lock chose in any key",
+    "the longest lease that it set on any key has passed since an acquire with an unknown outcome",
     3_200,
     [
       attempt(1, [100, 200], { outcome: "indeterminate" }),
@@ -164,20 +164,20 @@ describe("a refused acquire", () => {
     [blind(160, 10), ""],
   );
   rule(
-    "refusing a lock is correct once a rival's successful acquire has been called",
+    "refusing a lock is not reported if another worker's acquire, which later succeeds, had already begun",
     (asked) => said([refused(4_980), hold(1, 5_000, 5_100, { ...untraced, asked })]),
     [4_991, FREE],
     [4_989, ""],
   );
   rule(
-    "a rival's slow acquire justifies refusing a lock only during its last TTL, or from the start of a fault",
+    "another worker's slow acquire justifies refusing a lock only during the last TTL of that call, or from the start of a fault",
     ([toMs, fault]) => said([tries(1_000, toMs), hold(1, 5_000, 5_100, { ...untraced, asked: 100 }), fault]),
     [[4_000], "no grant"],
     [[4_001], ""],
     [[4_000, during("partition", "worker:1", 3_000, 3_100)], ""],
   );
   rule(
-    "the keys that a quorum acquire wrote itself do not justify its refusal",
+    "a quorum lock's refusal is not justified by keys that the refused acquire wrote itself",
     (number) => said([tries(2_000, 5_000), sent(number, 4_990, "SET k1 x NX PX 5")], three),
     [2, "no grant"],
     [3, ""],
@@ -315,7 +315,7 @@ describe("a call that hangs", () => {
   );
   const dead = hold(1, 100, undefined, { lost: 200 });
   rule(
-    "a hanging lock call is explained by a fault, or by a holder that never released",
+    "a hanging lock call's diagnosis names a fault that lasted throughout the wait, or a holder that never released",
     (more) => cause([waits(9_000), more]),
     [during("redis-pause", "node:1", 2_000, 2_100), ""],
     [during("redis-pause", "node:1", 2_000, 9_000), has("while the fault redis-pause")],
@@ -528,7 +528,7 @@ describe("a worker that takes no job", () => {
 });
 
 rule(
-  "the progress property counts each lock call",
+  "the progress property counts as tested once for each acquire, extend and release call",
   (events) => row("progress", events),
   [hold(1, 100, 500, { extend: [[200, 210]] }), 3],
   [[], has("not tested: No job arrived")],

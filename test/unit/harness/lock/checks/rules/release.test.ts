@@ -202,7 +202,7 @@ describe("a key that a release leaves", () => {
     [[[200]], ""],
   );
   rule(
-    "a delayed reply excuses a key left after release only if the delay was long, or the release gave up waiting",
+    "a delayed Redis reply excuses a key that a release left behind only if the delay was long, or the release stopped waiting for the reply",
     ([untilMs, release]) => {
       const [inject, heal] = during("pause-between", "client:1", 150, untilMs);
       const hit = { ...heal, detail: { ...heal.detail, hits: [{ source: "client:1", atNs: 201e6 }] } };
@@ -370,7 +370,7 @@ describe("the key of a refused acquire", () => {
     [[2_111, 3_200], LATE],
   );
   rule(
-    "a key left by a refused acquire is a violation if it blocks another acquire, unless a fault or a slow real call may have caused it",
+    "a key left by a refused acquire is a violation if it blocks another acquire, unless a fault or a slow call on real servers may have caused it",
     ([events, real]) => said([events, set(2_005), attempt(3, [2_500, 2_510])], { real }),
     [[call], "left by a refusal"],
     [[refused(2_000, 2_010, { outcome: "failed" })], "left by a refusal"],

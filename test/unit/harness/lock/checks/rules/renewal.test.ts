@@ -44,7 +44,7 @@ describe("a lock that gives up renewing", () => {
     [blind(1_500, 10, 2), ""],
   );
   rule(
-    "a lock that gives up renewing is reported on real servers only if samples show that its event loop was running",
+    "a lock that gives up renewing is reported on real servers only if event loop measurements show that its worker was not stalled",
     (samples) => said([told(2_900), samples], real),
     [awake(100), GAVE_UP],
     [awake(101), ""],
@@ -95,7 +95,7 @@ describe("a self-renewing lock's key that expires", () => {
     has("observed: The lock did not abort the job"),
   ];
   rule(
-    "a self-renewing lock's expired key is reported if the job continues for 25 ms, or 125 ms on real servers",
+    "a self-renewing lock's expired key is reported if the job keeps running for over 25 ms after the expiry, or 125 ms on real servers",
     ([toMs, setting]) => said(until(toMs), setting),
     [[3_025], ""],
     [[3_026], RAN_OUT],
@@ -248,7 +248,7 @@ describe("a renewal that shortens the lease", () => {
     [949, SHORT],
   );
   rule(
-    "the TTL that a renewal sets is compared with 95% of the requested TTL if extend returns no deadline",
+    "an extend call that returns no expiry time is reported if its TTL is shorter than requested by more than 5% plus 50 ms",
     ([ttlMs, answer]) =>
       gives(renew(2_200, ttlMs), {
         extend: [
@@ -358,7 +358,7 @@ describe("a lock's background activity", () => {
   });
   const LOST = "warning: lost after release";
   rule(
-    "a lost-lock signal is allowed for 50 ms after a release, or after a fault",
+    "a lock may signal that it was lost up to 50 ms after its release, or later if a fault delayed it",
     (events) => said(events),
     [until(2_500, { lost: 2_550 }), ""],
     [until(2_500, { lost: 2_551 }), LOST],
@@ -414,7 +414,7 @@ describe("the lock renewal property", () => {
   );
   const asks = (toMs, number = 1, key = "k1") => attempt(number, [2_100, toMs], { job: "j2", key });
   rule(
-    "a command counts as a renewal only if no other job in its worker explains it",
+    "a Redis command on a held lock's key counts as a renewal only if no other job in the same worker may have sent it",
     (more) => renews([sent(1, 2_500, "GET k1"), more]),
     [asks(2_480), false],
     [asks(2_479), true],

@@ -224,7 +224,7 @@ describe("a finding's cause", () => {
   ];
   const DELETED = "ownership: deleted";
   rule(
-    "a finding's cause is marked as proven only if it happened earlier to the same job, and otherwise as observed if it involves the same lock",
+    "a finding's cause is marked as proven if it happened earlier to the same job, and as merely observed if it only involves the same lock",
     ([events, setting]) => link([overlap, events], setting),
     [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
     [[sent(4, 2_301, "DEL k1")], [DELETED, "observed"]],

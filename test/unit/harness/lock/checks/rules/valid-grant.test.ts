@@ -12,7 +12,7 @@ describe("a grant without its key", () => {
   const seen = hold(1, 100, 200);
   const [NO_KEY, OTHERS] = ["no key", "another's key"];
   rule(
-    "an acquire that succeeds without writing its key is found only where the trace would show the key",
+    "an acquire that succeeds without writing its key is reported only if the command trace would have shown that write",
     ([more, lock]) => said([keyless(), more], { lock }),
     [[seen], NO_KEY],
     [[watching(0)], NO_KEY],
@@ -23,7 +23,7 @@ describe("a grant without its key", () => {
   );
   const hashed = [hold(1, 100, 200, { key: "k2", nodes: [] }), sent(1, 100, "SET 9f t1 NX PX 1000", { key: "k2" })];
   rule(
-    "a missing key that does not contain the lock's name is reported only if a traced command identifies that key",
+    "if a lock hashes its key names, an acquire is reported as lacking its key only if the command trace can identify that key",
     (more) => said([keyless(), hashed, more]),
     [[], ""],
     [sent(2, 2_005, "GET 7a"), NO_KEY],
@@ -81,7 +81,7 @@ describe("a grant without its key", () => {
     [sent(2, 2_005, "GET k1"), has("without writing to Redis")],
     [fault, has("observed: The lock was granted during the fault partition")],
   );
-  test("the advice for a grant over a key without a TTL includes an expiry", () =>
+  test("if an acquire succeeds without writing its key while a key without a TTL exists, the advice is to let Redis expire the key", () =>
     expect(story([hold(1, 1_500, 2_500, { nodes: [] }), sent(1, 1_500, "SETNX k1 t1"), keyless(), set(2)])).toContain(
       "Let Redis expire",
     ));
@@ -236,7 +236,7 @@ describe("a key that the lock does not declare", () => {
   const seen = hold(1, 100, 200);
   const next = hold(2, 2_020, 2_100, { asked: 2_007, written: 2_015, job: "j3", key: "k3" });
   rule(
-    "an undeclared Redis key is attributed to an acquire that appears to have just ended, even during the worker's next acquire",
+    "a Redis key that the lock does not declare is attributed to an acquire that returned just before it was traced, even during the worker's next acquire",
     (more) => {
       const short = hold(2, 2_005, 2_100, { asked: 2_000, written: 2_008, key: "k2", ...more });
       return said([seen, short, next].map(unnamed), { real: true });
