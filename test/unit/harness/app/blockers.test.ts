@@ -83,7 +83,7 @@ test.each([
   [1, ""],
   [0, "0 2 locks lock:a 86400000"],
 ])(
-  "a worker that exits on SIGTERM while holding a lock gets %i warnings if the fault-free run also has the event '%s'",
+  "a worker that exits on SIGTERM while holding a lock gets a warning, unless such locks also remain without faults (%i warnings, extra fault-free event '%s')",
   (count, kept) => {
     const stop = "990 1 locks lock:a 86400000;; 1000 1 is stopping;; 1001 1 is exited";
     const { warnings } = judgeStories([

@@ -11,7 +11,7 @@ test.each([
   ["an HTTP call after a commit", "requests", committed, false],
   ["a log line after a pop", "output", [enqueued, write("BLPOP jobs", "jobs", "lost"), effect], false],
 ])(
-  "the finding for a crash that loses %s suggests another effect option only if a log line follows a commit",
+  "if a worker crash loses %s, the finding suggests another way to count side effects only for a log line after a commit",
   (_, source, steps, expected) => {
     const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
     expect(message.includes("the log line only reports it")).toBe(expected);

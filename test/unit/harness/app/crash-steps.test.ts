@@ -6,7 +6,7 @@ test.each([
   ["unknown", "not tested"],
   ["lost", "violated"],
 ])(
-  "if the fault-free run passes and a crash point's outcome is %s, the exactly-once property has the state %s",
+  "if crashing a worker at one of its commands has the outcome '%s', the exactly-once property gets the state '%s'",
   (outcome, state) => {
     const plan = {
       command: ["worker"],

@@ -28,7 +28,7 @@ describe("a Redis command on a lock whose lease has expired", () => {
     [grant, "550 1 c SET lock b NX PX 500", `600 1 a EVAL ${RELEASE} 1 lock 7f3a9c2e`],
     [grant, `1 2 b SCRIPT LOAD ${RELEASE}`, `5000 1 a EVALSHA ${sha1(RELEASE)} 1 lock 7f3a9c2e`],
     ["0 0 a SET lock t NX PX 500", "600 1 a DEL lock"],
-  ])("counts as a late release in the sequence that begins with %s, %s", (...lines) => {
+  ])("counts as a late release if it is meant to release that expired lock (commands: %s, %s)", (...lines) => {
     expect(readLateSteps(...lines)).toEqual(["too late"]);
   });
 
@@ -58,7 +58,7 @@ describe("a Redis command on a lock whose lease has expired", () => {
     [false, "others read it", [grant, "10 2 b GET lock"]],
     [false, "the holder polls it", [grant, "10 1 a GET lock"]],
     [false, "the read confirms a new grant", [grant, "599 1 a SET lock 8e4b0d3f NX PX 500"]],
-  ])("counts as an owner token check (%s) if it is a GET and %s", (checked, _, lines) => {
+  ])("counts as an owner token check only if it is the holder's sole GET of the key (%s if %s)", (checked, _, lines) => {
     expect(readSteps([...lines, "600 1 a GET lock"]).at(-1)).toMatchObject({ step: "found expired", checked });
   });
 });
@@ -117,7 +117,7 @@ test.each([
   ["unknown", mark(10_900, "waited", { waitedMs: 400 })],
   ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [300, 400] })],
 ])(
-  "a lease that expires during a job gives the verdict %s if the machine's load was recorded as: %s",
+  "a lease that expires during a job gives UNKNOWN instead of FAILED if machine load can explain it (%s for the load events %s)",
   (status, stall) => {
     expect(judgeStories([overrun + stall]).status).toBe(status);
   },
@@ -135,7 +135,7 @@ test.each([
   ["passed", "compares-late", ["a", "a", "a"]],
   ["passed", "looks-late", ["a", "b", "c"]],
 ])(
-  "a run whose jobs outlive their lease after their side effect has %s if each ends with '%s' and the lock tokens are %j",
+  "a lease that expires after the job's side effect fails the run only if the release compares a unique token (%s for '%s' with the tokens %j)",
   (status, end, tokens) => {
     const jobs = tokens.map((token, index) => {
       const n = index + 1;

@@ -41,7 +41,7 @@ describe("stopping a worker with SIGTERM, as a deploy does", () => {
     ['111 1 is exited {"signal":"SIGTERM"};; 900 2 does 7', 1],
     ['111 1 is exited {"code":0};; 900 2 does 7', 0],
     ['500 1 does 7;; 510 1 is exited {"signal":"SIGTERM"}', 0],
-  ])("during a job that holds no lock, followed by the events '%s', gives %i warnings", (end, warnings) => {
+  ])("gives a warning for a job without a lock only if the signal kills the worker mid-job (events '%s': %i warnings)", (end, warnings) => {
     const aimed = '110 0 mark aimed {"fault":"f110","heldSinceNs":1e8,"inJob":true}';
     const story = `1 0 adds 7;; 110 0 fault worker-terminate worker:1;; ${aimed};; 110 1 is stopping;; ${end}`;
     expect(judge(story).warnings).toHaveLength(warnings);
@@ -50,7 +50,7 @@ describe("stopping a worker with SIGTERM, as a deploy does", () => {
   test.each([
     ["is exited", "violated"],
     ['is killed {"ignoredSigterm":true}', "held"],
-  ])("and running its job again after the worker %s gives the at-least-once property the state %s", (end, state) => {
+  ])("violates at-least-once if its job runs again, unless the worker had to be killed (worker %s: %s)", (end, state) => {
     const { states } = judge(`${told};; 150 1 does 7;; 900 1 ${end};; ${takeOver}`, { guarantee: "at-least-once" });
     expect(states["at least once"]).toBe(state);
   });
@@ -553,7 +553,7 @@ describe("the report's list of assumptions that changed the verdict", () => {
     expect(judge(story, { assume: { "job-lock=lock:a": true } }, calm).states.ownership).toBe("violated");
   });
 
-  test("includes a lock that was assumed to belong to a periodic task", () => {
+  test("includes the assumption that a lock belongs to a periodic task, with the --assume option that overrides it", () => {
     const story = probed(400, {}, { silentLocks: ["cron"] });
     expect(assumed(story)).toEqual(["failed", "--assume no-periodic-lock=cron"]);
     expect(assumed(story, { assume: { "periodic-lock=cron": false } })).toEqual(["passed"]);
@@ -581,7 +581,7 @@ test.each([
   ["worker-kill", "not tested"],
   ["worker-stop", "held"],
 ])(
-  "a %s fault that hit no running job is listed as not tested, and gives the delivery guarantee the state %s",
+  "a fault that hit no running job is listed as not tested (with %s, the delivery guarantee gets the state '%s')",
   (fault, state) => {
     const aimed = (name, inJob) =>
       `${mark(1, "trials", { trials: [{ fault: name, aimed: true }] })};; 9 0 fault ${name} worker:1;; ${mark(9, "aimed", { fault: "f9", inJob })}`;
@@ -594,7 +594,7 @@ test.each([
   [undefined, "violated"],
   ["it is a Go program", "not tested"],
 ])(
-  "if a job is still queued after the fault-free run, and the obstacle to advancing the clock is '%s', the delivery guarantee is %s",
+  "a job that is still queued after the fault-free run is lost, unless the clock could not be advanced to wait for it (obstacle '%s': %s)",
   (obstacle, state) => {
     const waited = mark(9, "waited-longer", { elapsedMs: 1, obstacle, storedIn: ["retry"] });
     expect(judgeStories([`${CALM};; 5 0 adds 2;; ${waited}`]).properties[0].state).toBe(state);

@@ -44,13 +44,13 @@ test.each([
   [1, 1, 0],
   [9, 0, 0],
 ])(
-  "a Redis write that is sent %i times in %i jobs is chosen as the trigger of %i worker kills",
+  "a Redis write becomes the trigger for a worker kill only if enough jobs send it (%i times in %i jobs: %i triggers)",
   (times, jobs, kills) => {
     expect(findJobWrites(Array(times).fill(request("INCR sent")), jobs)).toHaveLength(kills);
   },
 );
 
-test("the trigger for one stage of a job matches only that stage's successful write", () => {
+test("a fault trigger for one stage of a multi-stage job matches only that stage's successful Redis write", () => {
   const writes = ["ann", "bob", "cat"].flatMap((name, index) =>
     ["fetch", "render"].map((state) =>
       request(`HSET job:${index} state ${state} ${state}-by-${name} t1`, { worker: 2 }),
@@ -111,7 +111,7 @@ test("the commands attributed to a cron run are the successful writes during its
   ]);
 });
 
-test("the write that claims a cron run is taken from the worker that performed the side effect", () => {
+test("the Redis write that claims a cron run is looked for only among the writes of the worker that ran the job", () => {
   const writes = [1, 2].map((worker) => request("INCR tick", { worker, atNs: worker, value: worker }));
   expect(findCronClaimWrites(writes, 0, { atNs: 9, worker: 2 })).toMatchObject([{ worker: 2 }]);
 });
@@ -131,7 +131,7 @@ test.each([
   ["3 1 does v3", true],
   ["3 1 does 3", false],
 ])(
-  "if the fault-free run has the extra side effects '%s', side effects are matched to jobs by name: %s",
+  "extra side effects in the fault-free run disable matching to jobs by name only if they look like job names ('%s', by name: %s)",
   (more, expected) => {
     const [plan, events] = [
       { work: {} },

@@ -39,7 +39,7 @@ test("tracing an undelivered job's commands ignores counts and ids that happen t
   expect(commandsOf("1", `1 0 adds 1;; 1 0 EVALSHA addJob 1 wait {"id":1} -> :1;; ${taken}`)).toEqual(["0 EVALSHA"]);
 });
 
-test("unfinished jobs are identified from the same payload position that holds the names of finished jobs", () => {
+test("an unfinished job's name is read from the payload field that holds the names of finished jobs", () => {
   const done = [1, 2, 3].map((n) => `${n} 1 RPOP waiting -> {"try":1,"id":"a${n}"};; ${n} 1 does a${n}`).join(";;");
   expect(roundOf(2, `${done};; 9 2 RPOP waiting -> {"try":1,"id":"a4"}`).undone).toEqual(["a4"]);
   const added = [1, 2, 3].map((n) => `${n} 0 LPUSH waiting a${n} -> :1`).join(";;");

@@ -84,7 +84,7 @@ test("if no cron job was due after a fault, the recovery message says so instead
 test.each([
   [1, "not tested"],
   [2, "violated"],
-])("with one acknowledged job that was not logged, %i missing lines leave the guarantee %s", (missing, state) => {
+])("if a kill may have suppressed one job's log line, only a second missing line proves a lost job (%i missing: %s)", (missing, state) => {
   const units = Array.from({ length: missing }, () => unit(50, []));
   expect(judge({ units, trial: { unloggedJobs: 1 } }).guarantee.state).toBe(state);
 });
@@ -125,7 +125,7 @@ test.each([
   [900_000, { hasOwnBound: true }, "violated"],
   [900_000, { guarantee: "at-most-once" }, "held"],
 ])(
-  "a job that remains in a database row with a timeout of %s ms, given the settings %j, gives the delivery guarantee the state %s",
+  "a job left in a database row is not reported as lost if a long timeout may still redeliver it (timeout %s ms, settings %j: %s)",
   (longTimeoutMs, record, state) => {
     const units = [unit(50, [], { inRow: { tables: ["jobs"], longTimeoutMs } })];
     expect(judge({ units, ...record }).guarantee.state).toBe(state);
@@ -297,7 +297,7 @@ describe("a planned fault that was never injected", () => {
     expect(judge({ units: [unit(50, [])], trial: { aimed: true, missed } }).guarantee.state).toBe("violated");
   });
 
-  test("leaves the delivery guarantee untested if the fault-free run is the one that did not go as planned", () => {
+  test("leaves the delivery guarantee untested, but not recovery, if it is the fault-free run that did not go as planned", () => {
     expect(judge({ ofCalm: { missed } }).properties.map(({ state }) => state)).toEqual(["not tested", "held"]);
   });
 });
@@ -309,7 +309,7 @@ describe("requests that the service rejects in the fault-free run", () => {
     [5, 100, "held"],
     [6, 100, "not tested"],
   ])(
-    "make every property untested only if they exceed both 2 and 5%% of all requests (%i of %i)",
+    "make every property untested only if they number more than 2 and exceed 5%% of all requests (%i of %i)",
     ([refusals, offered, state]) => {
       const ledger = [
         ...Array.from({ length: offered }, (_, index) => (index < refusals ? calmUnit([], refused) : calmUnit([2]))),
@@ -480,7 +480,7 @@ describe("the verdict on crashes, --check and other properties of an app run", (
     ["no crash", 150, {}, { losesWrites: true }, "incident"],
     ["check", 150, {}, { losesWrites: true }, "incident: lost writes"],
     ["check", 150, {}, {}, "incident"],
-  ])("classifies a failure of '%s' at %i ms with %j, under a fault with %j", ([property, ms, more, trial, harm]) => {
+  ])("tolerates a failure only if it is unavoidable or its fault excuses it (property '%s' at %i ms, failure %j, fault %j)", ([property, ms, more, trial, harm]) => {
     const judgement = judge({ incidentProperties, incidents: [incident(property, ms, more)], trial });
     expect(judgement.harms).toEqual([harm]);
     expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
@@ -543,7 +543,7 @@ describe("the verdict on crashes, --check and other properties of an app run", (
   });
 });
 
-test("a job that is lost during a recovery check fails that check only if both belong to the same round", () => {
+test("a job that is lost while recovery from a fault is checked violates the recovery property only if it belongs to that fault's round", () => {
   const withLossIn = (round: number) =>
     judge({
       units: [unit(310, [350]), unit(320, [], { trial: 2 })],

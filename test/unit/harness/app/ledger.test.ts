@@ -39,12 +39,12 @@ test("a side effect that names no known job is matched to the latest job that wa
   ]);
 });
 
-test("a second side effect with a different name for one job is marked as surplus", () => {
+test("if one job has two side effects with different names, the second is marked as an extra side effect", () => {
   expect(rows("1 0 adds 3;; 2 1 does 3,a;; 3 1 does 3,b")).toEqual(["3,a 2", "3,b! 3"]);
   expect(rows("1 0 adds 3;; 2 1 does a;; 3 1 does b")).toEqual(["a 2", "b! 3"]);
 });
 
-test("each run of the producer command is expected to add as many jobs as it did without faults", () => {
+test("each run of the producer command is expected to enqueue as many jobs as it did in the fault-free run", () => {
   expect(rows(`${batchAt(1)};; 3 1 does x;; ${batchAt(5)};; 7 1 does y;; 8 1 does z`, "a b")).toEqual([
     "-",
     "x 3",
@@ -76,7 +76,7 @@ describe("matching side effects to jobs by name or by count, as learnt from the 
   const offers = "1 0 adds 3;; 1 0 adds 4";
 
   test.each(["undefined", "0", "999"])(
-    "does not count a side effect with the unknown name %s for a lost job",
+    "does not credit a side effect with the unknown name %s to a job that has none",
     (name) => {
       const ledger = readAfter(named, `${offers};; 2 1 does 3;; 3 1 does ${name}`);
       expect(show(ledger)).toEqual(["3 2", "4", `${name}! 3`]);
@@ -94,12 +94,12 @@ describe("matching side effects to jobs by name or by count, as learnt from the 
     expect(readAfter(counted, `${offers};; 2 1 does order-3;; 3 1 does order-4`).guess).toBeUndefined();
   });
 
-  test("does not count a name without a number for a lost job, even when matching by count", () => {
+  test("does not credit a side effect such as order-undefined, which lacks a job number, to any job, even when matching by count", () => {
     const story = `${offers};; 2 1 does order-3;; 3 1 does order-undefined`;
     expect(show(readAfter(counted, story))).toEqual(["-", "order-3 2", "order-undefined! 3"]);
   });
 
-  test("does not count an unknown name for a lost job if every batch uses the same names", () => {
+  test("does not credit a side effect with an unknown name to any job if every batch of jobs uses the same names", () => {
     expect(rows(`${batchAt(1)};; 3 1 does a;; 4 1 does b;; 5 1 does null`, "a b c")).toEqual([
       "a 3",
       "b 4",
@@ -141,7 +141,7 @@ test("a load script that exits with an error counts as a rejected job", () => {
   ]);
 });
 
-test("matching the first batch's side effects to jobs records no assumption", () => {
+test("matching side effects to the producer command's first batch of jobs adds no assumption to the report", () => {
   expect(readJobs(plan, eventsOf(`${batchAt(1)};; 3 1 does 1;; 4 1 does 2`)).guess).toBeUndefined();
 });
 
@@ -154,7 +154,7 @@ test.each([
   [`1 0 adds 3;; 2 0 adds 4;; 3 1 does a;; ${ignored(4, "a")}`, ["-", "a 3"]],
   [`1 1 does a;; ${ignored(2, "b")};; ${ignored(3, "b")}`, ["a 1", "b"]],
 ])(
-  "a request that its receiver ignored for a reused Idempotency-Key names a job that has no side effect: %s",
+  "a job's request that was ignored for reusing another job's Idempotency-Key gives the job its name, but is not its side effect: %s",
   (story, expected) => {
     expect(rows(story)).toEqual(expected);
   },

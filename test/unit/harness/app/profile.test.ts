@@ -102,11 +102,11 @@ test.each([
   [100, { jobs: 4, holdMs: 2_000 }],
   [2_000, { jobs: 2, holdMs: 2_000 }],
   [20_000, undefined],
-])("the graceful shutdown test for jobs of %d ms first queues the backlog %j", (jobMs, backlog) => {
+])("the graceful shutdown test queues fewer jobs before SIGTERM the longer they take (jobs of %d ms: %j)", (jobMs, backlog) => {
   expect(chooseBacklogSize({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
 });
 
-test("profiling records a counter that gets its TTL in a separate command, and the INCR reply that precedes that command", () => {
+test("profiling detects a counter that has no TTL between its first INCR and a separate EXPIRE", () => {
   expect(
     profileOf("0 INCR hits:J -> :1;; 1 EXPIRE hits:J 5 -> :1;; 2 INCR hits:J -> :2;; 3 does J").withoutTtl,
   ).toEqual(new Set(["INCR hits:* 1"]));
@@ -156,7 +156,7 @@ test("the postgres-restart fault is planned only for a run with PostgreSQL", () 
   expect(planFaults({}).faults).not.toContain("postgres-restart");
 });
 
-test("each Redis topology gets its own failover faults, and a fault that is tolerated by default can fail the run if the user selects it", () => {
+test("each Redis topology gets its own failover faults, and selecting a normally tolerated fault lets it fail the run", () => {
   expect(planFaults({}).faults.slice(-3)).toEqual(["managed-failover(old=closed)", "managed-failover?", "redis-kill?"]);
   expect(planFaults({ topology: "cluster" }).faults.slice(-3)).toEqual([
     "redis-reshard",
@@ -211,7 +211,7 @@ test.for([
   ["a", {}, { canRepeat: false }],
   ["", {}, { canRepeat: false, skipsKnownJobs: true }],
 ])(
-  "profiling decides whether the producer command can be rerun, if it first adds the jobs a and b, and then %j (options %j)",
+  "profiling decides from a second batch of jobs whether the producer command can be rerun (jobs a and b, then %j; options %j)",
   ([names, stated, expected]) => {
     const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
     const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
@@ -221,7 +221,7 @@ test.for([
   },
 );
 
-test("the plan states two recovery deadlines, because a queue timeout is added only if a job is waiting for it", () => {
+test("an app run's plan states two recovery deadlines: the usual one, and a longer one for jobs that wait for a queue timeout", () => {
   const timeouts = { jobLocks: [], leaseMs: null, timeoutsMs: 90_000, paceMs: 100 } as never;
   expect(describeTimeouts({}, timeouts)).toContain("within 31s after a fault, or within 121s if the fault has left");
   expect(describeTimeouts({ recoverWithinMs: 5_000 }, timeouts)).toContain(

@@ -41,7 +41,7 @@ test.each([
   ["command", '{"undone":[]}', undefined],
   ["program", '{"undone":["b"]}', undefined],
 ])(
-  "with jobs from a %s and a fault-free run that ends with %s, the reason for an inconclusive result is %j",
+  "an unfinished job makes the fault-free run inconclusive only if a producer command added it (jobs from a %s, end state %s: %j)",
   (from, detail, missed) => {
     const baseline = `1 0 starts;; 2 0 mark load-end;; 3 1 does a;; 4 0 mark copies-ended ${detail}`;
     expect(read([], { work: { from, command: "x" } }, baseline).trials[0].missed).toEqual(missed);
@@ -56,7 +56,7 @@ test.each([
   [false, "90 1 answers 200 20", false],
   [false, "50 0 adds 7", true],
 ])(
-  "a worker kill recorded with inJob %s and the events %j counts as interrupting a job: %s",
+  "a worker kill counts as interrupting a job unless it was recorded as a miss and no job or request was pending (inJob %s, events %j: %s)",
   (inJob, more, expected) => {
     const kill = `100 0 fault worker-kill worker:1;; 100 0 mark aimed ${JSON.stringify({ fault: "f100", inJob })}`;
     const { trials } = read([`${planned({ fault: "worker-kill", aimed: true })};; ${kill};; ${more}`]);
@@ -67,7 +67,7 @@ test.each([
 test.each([
   [{ "1.1": 2 }, 1],
   [{ "1.1": 1, "1.2": 1, "2.1": 1 }, 0],
-])("with the acknowledgements %j and one line, the killed process has %i unlogged jobs", (byProcess, expected) => {
+])("a killed worker's acknowledged jobs that lack a log line are counted (acknowledgements per process %j, one log line: %i jobs)", (byProcess, expected) => {
   const story = [
     planned({ fault: "worker-kill" }),
     "50 0 adds 7;; 90 1 does 7;; 100 0 fault worker-kill worker:1",
@@ -80,7 +80,7 @@ test.each([
   [false, 0],
   [true, 2],
 ])(
-  "of a worker kill after a job's side effect and another recorded with inJob %s, %i count as interrupting a job",
+  "a worker kill after a job's side effect counts as interrupting a job only if another kill hit a running job (other kill hit: %s, count: %i)",
   (inJob, expected) => {
     const kill = (ms, aim) =>
       `${ms} 0 fault worker-kill worker:1;; ${ms} 0 mark aimed ${JSON.stringify({ fault: `f${ms}`, ...aim })}`;
@@ -94,19 +94,19 @@ test.each([
   },
 );
 
-test("two worker kills in one fault trial count as two interrupted jobs", () => {
+test("two worker kills in the test of one fault count as two interrupted jobs", () => {
   const kills = "100 0 fault worker-kill worker:1;; 200 0 fault worker-kill worker:2";
   expect(read([`${planned({ fault: "worker-kill", aimed: true })};; ${kills}`]).trials[1].faultsInJob).toBe(2);
 });
 
-describe("when several fault trials share one round", () => {
+describe("when one round of an app run tests several faults", () => {
   const shared = (story) =>
     read([
       `${planned({ fault: "worker-terminate", graceful: true }, { fault: "reset" }, { fault: "worker-kill" })};;
       100 0 fault worker-terminate worker:1;; 200 0 fault worker-kill worker:2;; 300 0 fault reset worker:3;; ${story}`,
     ]);
 
-  test("the jobs and the recovery are attributed to the first trial that is not a graceful shutdown", () => {
+  test("the round's jobs and its recovery result are attributed to the first fault that is not a graceful shutdown", () => {
     const { trials, ledger } = shared(
       '1 0 adds 7;; 2 1 does 7;; 400 0 mark healing {"healedNs":4,"boundMs":5,"allowances":[]}',
     );
@@ -122,7 +122,7 @@ describe("when several fault trials share one round", () => {
     ["150 1 does 7;; 160 3 does 7", 1],
     ["50 1 does 7;; 60 3 does 7", 2],
     ["100 2 locks lock:7 1000;; 150 2 does 7;; 200 2 is killed;; 1200 4 locks lock:7 1000;; 1250 4 does 7", 3],
-  ])("the duplicate job in the events '%s' is attributed to trial %d", (story, trial) => {
+  ])("a duplicate job is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (events '%s': fault %d)", (story, trial) => {
     expect(shared(`1 0 adds 7;; ${story}`).ledger.at(-1).trial).toBe(trial);
   });
 
@@ -131,12 +131,12 @@ describe("when several fault trials share one round", () => {
     ["99 1", 2],
     ["400 2", 3],
     ["400 0", 2],
-  ])("a crash at the time and worker '%s' is attributed to trial %d", (at, trial) => {
+  ])("a crash is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (time and worker '%s': fault %d)", (at, trial) => {
     expect(shared(`${at} is crashed {"code":1}`).incidents).toMatchObject([{ trial }]);
   });
 });
 
-test("each fault trial lists only the faults that were injected for it", () => {
+test("if one round tests several faults, each fault's result lists only its own injections", () => {
   const strike = (ms, trial) =>
     `${ms} 0 fault reset worker:1;; ${ms} 0 mark strike {"trial":${trial},"fault":"f${ms}"}`;
   const missed = '30 0 mark missed {"trial":2,"why":"met no job"}';
@@ -155,7 +155,7 @@ test("a worker kill that was injected does not hide another planned kill that ne
   expect(trials.map(({ missed }) => missed !== undefined)).toEqual([false, true, false]);
 });
 
-test("a retried fault counts as missed only if its last attempt missed", () => {
+test("a fault that was retried is reported as having missed every job only if its last attempt missed", () => {
   const aimed = { fault: "reset", aimed: true };
   const misses = [aimed, { ...aimed, role: "api" }, { ...aimed, fault: "refuse" }, { fault: "reset" }];
   const rounds = [planned(...misses), `${planned(aimed)};; 1 0 fault reset worker:1`, planned({ fault: "reset" })];
@@ -169,7 +169,7 @@ test.each([
   ['["a"]', ["x", "a"]],
   ['["a","b"]', ["x", undefined]],
 ])(
-  "lost jobs that were matched only by count get the names %s only if there are no more names than lost jobs",
+  "lost jobs that were detected only by counting take the names of the unfinished jobs %s, unless there are more names than lost jobs",
   (undone, names) => {
     const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 2 1 does x;; 3 0 adds 8;; 9 0 mark copies-ended {"undone":${undone}}`;
     const { ledger } = read([story], {}, "1 0 adds 1;; 2 1 does w");
@@ -258,7 +258,7 @@ describe("reading crashes, late responses and other failures from an app run's e
       "1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; 30 2 deletes lock:7",
       "ownership|locks|lock deleted|worker 2 deleted worker 1's lock lock:7",
     ],
-  ])("gives the expected message, or none, for the events '%s'", (story, told) => {
+  ])("words each kind of failure, and reports none for harmless events: '%s'", (story, told) => {
     expect(watch(story, { check: "c", never: ["x"], answerWithinMs: 100 }).told).toEqual(told ? [told] : []);
   });
 
@@ -296,14 +296,14 @@ describe("reading crashes, late responses and other failures from an app run's e
     ["worker-stop worker:2 9", false],
     ["worker-terminate worker:1 9", false],
     ["reset worker:1 9", false],
-  ])("treats worker 1's late response just before the fault %s as unavoidable: %s", (fault, isUnavoidable) => {
+  ])("treats a worker's late response as unavoidable only if Holdfast paused that worker (fault %s: %s)", (fault, isUnavoidable) => {
     const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
     expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
   });
 });
 
 test.each(["1 0 mark load-start", "1 1 does 7", step("crash")])(
-  "a recorded round counts as started if it has the event '%s'",
+  "a round of an app run is included in the result once it has recorded an event such as '%s'",
   (story) => {
     expect(read([story]).rounds).toHaveLength(2);
   },
@@ -342,7 +342,7 @@ test.each([
   },
 );
 
-test("a lost job with a known name is not renamed from the list of unfinished jobs", () => {
+test("a lost job whose name is known keeps that name, even if the list of unfinished jobs has another", () => {
   const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 9 0 mark copies-ended {"undone":["a"]}`;
   expect(read([story]).ledger.at(-1).name).toBe("7");
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { QueueMismatchDetector } from "../../../../harness/app/infer/shared-keys.ts";
 
-test("a heartbeat key that was first attributed to the producer does not prove that the worker reads the producer's queue", async () => {
+test("a worker's use of a heartbeat key that was first attributed to the producer does not hide that it never reads the producer's queue", async () => {
   const keys = new QueueMismatchDetector();
   const readOpen = async () => new Map([["waiting", 40]]);
   let isKnownWorker = false;

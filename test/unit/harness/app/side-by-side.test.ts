@@ -51,7 +51,7 @@ describe("the scheduler that runs test rounds in parallel", () => {
     expect(played).toEqual({ kept: ["a", "b", "c", "d"], most: 2, violations: 2, leftOut: [] });
   });
 
-  test("reruns a round alone and takes that verdict if machine load may have decided the first one", async () => {
+  test("reruns a round alone if machine load may have decided its verdict, and keeps the rerun's verdict", async () => {
     const late = (isBeside) => ({ dependsOnLoad: true, newViolations: Number(isBeside) });
     expect(await playAll({ a: late, b: well }, { bail: true })).toMatchObject({
       kept: ["a alone", "b"],
@@ -63,7 +63,7 @@ describe("the scheduler that runs test rounds in parallel", () => {
     [1, ["b", "a alone"]],
     [0, ["a", "b", "a alone"]],
   ])(
-    "reruns a round with lost jobs alone, and if the rerun has %i violations keeps the results %j",
+    "reruns a round with lost jobs alone, and discards the first result only if the rerun fails too (%i violations: keeps %j)",
     async (newViolations, kept) => {
       const a = (isBeside) => (isBeside ? { newViolations: 2, hasMissingWork: true } : { newViolations });
       expect((await playAll({ a, b: well })).kept).toEqual(kept);
@@ -102,7 +102,7 @@ describe("the scheduler that runs test rounds in parallel", () => {
     expect(await playAll(steps)).toMatchObject({ kept: ["a", "b"] });
   });
 
-  test("tries a fault that keeps missing three times, and runs the last attempt alone", async () => {
+  test("makes three attempts to hit a job with a fault, and runs the last attempt with no other round in parallel", async () => {
     const played = await playAll({ a: () => ({ again: { name: "a" } }), b: well, c: well, d: well, e: well });
     expect(played.kept).toEqual(["a", "b", "c", "d", "e", "a", "a alone"]);
   });
@@ -124,7 +124,7 @@ describe.runIf(process.platform === "linux")("the number of test rounds that run
     [1, "--effect-command", { plan: { effects: { in: "command" } } }],
     [1, "fixed Redis port", { profile: { isProducerProxied: true } }],
     [1, "skips jobs that it has seen", { profile: { skipsKnownJobs: true } }],
-  ])("is %i (%s) with %j", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
+  ])("depends on the memory, CPUs and shared state that the program needs (%i rounds, reason '%s', given %j)", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
     const usual = { profile: {}, topology: "single", rounds: 12 };
     const measured = { memoryMb: 300, cores: 0.1, ...footprint };
     const { lanes, reason = "" } = chooseParallelism(
@@ -135,7 +135,7 @@ describe.runIf(process.platform === "linux")("the number of test rounds that run
   });
 });
 
-test("worker kills and pauses are tested first, then the Redis outage, and in a parallel run then the longest rounds", () => {
+test("faults are tested in this order: worker kills and pauses, the Redis outage, and the others (longest first in a parallel run)", () => {
   const lastsMs = { refuse: 30, "drop-idle": 2, "worker-stop": 1, "worker-kill": 1, "redis-pause": 40 };
   const rounds = Object.entries(lastsMs).map(([fault, ms]) => ({ fault, lastsMs: ms }));
   const order = (lanes) => orderRounds(rounds, lanes).map(({ fault }) => fault);
@@ -151,12 +151,12 @@ test("the estimated remaining time is never shorter than the longest round, howe
 test.each([
   [2_000, false],
   [200_000, true],
-])("after %i ms, a round of 8 s has overrun its estimate: %s", (elapsedMs, expected) => {
+])("the remaining time of an app run is unknown once a round has far overrun its 8 s estimate (after %i ms: %s)", (elapsedMs, expected) => {
   const rounds = [{ step: { lastsMs: 8_000 }, beganMs: performance.now() - elapsedMs }];
   expect(estimateRemainingMs(rounds, { lanes: 1, batchMs: 0 }) === Infinity).toBe(expected);
 });
 
-test("a slow producer command gets a long-run notice, even if parallel rounds bring the run under ten minutes", () => {
+test("an app run with a slow producer command prints a notice of its expected length, even if that is under ten minutes", () => {
   const steps = Array.from({ length: 12 }, () => ({ lastsMs: 18_000 }));
   expect(describeLongRun(steps, { lanes: 4, batchMs: 20_000 })).toContain(
     "about 5 minutes, because --start takes 20 s",
@@ -164,7 +164,7 @@ test("a slow producer command gets a long-run notice, even if parallel rounds br
   expect(describeLongRun(steps, { lanes: 1, batchMs: 2_000 })).toBeUndefined();
 });
 
-test("one round's producer commands wait for another round's burst of commands, but only for a second", async () => {
+test("parallel rounds take turns to run their producer commands, but a round waits at most a second for its turn", async () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const turns = new ProducerThrottle();
@@ -186,7 +186,7 @@ test.each([
   [21, false, true],
   [200, false, true],
 ])(
-  "after %d minutes, a failed run (expected to be long: %s) skips its remaining faults: %s",
+  "an app run that has already failed skips its remaining faults once it takes too long (%d minutes, expected to be long: %s, skips: %s)",
   (minutes, isLong, skips) => {
     expect(isFailedRunOverdue(minutes * 60_000, isLong)).toBe(skips);
   },

@@ -44,7 +44,7 @@ test.each([
   [9_000, "3000 0 stalls 1100", true],
   [9_000, "3000 0 stalls 900", undefined],
 ])(
-  "for a job that ends at %i ms, with a lease from 1 s to 4 s and the events '%s', the expiry is blamed on CPU load: %s",
+  "a lease that expires during a job is blamed on CPU load only if the worker was delayed long enough (job ends at %i ms, events '%s': %s)",
   (doneMs, story, expected) => {
     const run = [eventsOf(story), { grant: { atNs: 1e9 }, leaseEndNs: 4e9 }, { worker: 1, atNs: doneMs * 1e6 }];
     expect(blameExpiryOnCpuLoad(...run)?.isAssumed).toBe(expected);
@@ -73,7 +73,7 @@ test.each([
   [{ writtenNs: 2e9 }, true],
   [{ wasRefused: false }, true],
   [{ key: "settings" }, true],
-])("a stuck cron job is blamed on CPU load if its leftover key without a TTL has %j: %s", (change, expected) => {
+])("a stuck cron job may be blamed on CPU load unless a leftover lock key without a TTL explains it (key details %j: %s)", (change, expected) => {
   const key = { key: "report", wasRefused: true, writtenNs: 0, askedNs: 5e9, ...change };
   const events = eventsOf(
     mark(500, "tick", {}),
@@ -122,7 +122,7 @@ test.each([
   [false, "5 2 renews lock:2 3000", true],
   [false, "5 2 renews leader 3000", undefined],
 ])(
-  "an expired lock with wasAccessed %s and the events '%s' may have missed a renewal because of a machine stall: %s",
+  "a machine stall can explain an expired lock only if the program may renew that lock (key used again: %s, events '%s': %s)",
   (wasAccessed, other, expected) => {
     const hold = { key: "lock:1", grant: { atNs: 1e9 }, leaseEndNs: 4e9, lateRelease: { detail: { wasAccessed } } };
     expect(blameExpiryOnCpuLoad(eventsOf("3000 0 stalls 1100", other), hold, { worker: 1, atNs: 9e9 })?.isAssumed).toBe(
@@ -134,7 +134,7 @@ test.each([
 test.each([
   [["SET lock a NX PX 100", "GET other", "DEL lock"], false],
   [["SET lock a NX PX 100", "PEXPIRE lock 100", "DEL lock"], true],
-])("lock detection marks the late release in the commands %j with wasAccessed %s", (lines, wasAccessed) => {
+])("lock detection records whether a holder used its key between the acquire and a late release (commands %j: %s)", (lines, wasAccessed) => {
   const read = createLockOperationDetector();
   const steps = lines.flatMap((line, index) =>
     read({ serverMs: 1000 * index, db: 0, worker: 1, client: "c", words: line.split(" ") }),

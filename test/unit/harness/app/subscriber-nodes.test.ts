@@ -7,7 +7,7 @@ test.each([
   [[0, 1, 1, 0, 1, 0], [], [2, 3]],
   [[0, 0, 0, 2, 0, 1], [2], [4, 6]],
 ])(
-  "with the subscriber counts %j per Redis Cluster node, the nodes %j fail briefly and the nodes %j stay down",
+  "Redis Cluster faults take down each shard's node with the most subscribers (subscribers per node %j: brief failover of %j, outage of %j)",
   async (counts, returning, down) => {
     const nodes = counts.map((count, index) => ({
       name: `node:${index + 1}`,

@@ -38,7 +38,7 @@ test.each([
   ["the same idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "a" }]), [], []],
   ["a new idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "b" }]), [], ['the effect "7"']],
 ])(
-  "crash recovery is checked for missing and repeated writes and side effects when it ends with %s",
+  "the crash recovery check finds exactly the missing and repeated writes and side effects if the retried job ends with %s",
   (_, earlier, recovered, missing, repeated) => {
     const judge = new RecoveryChecker(recording, []);
     judge.learnFromRerun(done([2]));
@@ -91,14 +91,14 @@ test.each([
   },
 );
 
-test("a reserved amount that remains after a crash counts as a repeated write if the retry reserved and released it again", () => {
+test("after a crash, an amount that stays reserved is reported as a repeated write if the retried job reserved and released it again", () => {
   const { describe } = recordSteps([0, 10, 0].map((held) => order({ held })));
   const snapshots = [order({ held: 10 })];
   expect(describe(1, { snapshots, writeKinds: ["write 1", "write 2"] })).toMatch(/^repeated/);
   expect(describe(1, { snapshots, writeKinds: ["write 1"] })).toMatch(/^missing/);
 });
 
-test("a reserved amount that remains after a crash counts as a repeated write even if the retry skips another write of that transaction", () => {
+test("after a crash, an amount that stays reserved is reported as a repeated write even if the retried job skips another write of that transaction", () => {
   const { describe, steps } = recordSteps([0, 10, 0].map((held) => order({ held })));
   steps[1].writeKinds = ["INSERT INTO receipts", "UPDATE orders"];
   const snapshots = [order({ held: 10 })];
@@ -114,7 +114,7 @@ test("crash recovery ignores and lists only the columns that a redelivery alone 
   expect(judge.listIgnored(steps[2], after(row(2, 20)))).toMatchObject([{ field: "orders.attempts" }]);
 });
 
-test("a column whose value varies between runs must still be written after a crash", () => {
+test("the crash recovery check reports a column that was never written, even if its value varies between runs", () => {
   const { judge, describe } = recordSteps([order({ until: 1 }), order({ until: 31 })]);
   judge.learnFromRerun(order({ until: 32 }));
   expect([33, 1].map((until) => describe(0, after(order({ until }))))).toEqual([
@@ -148,7 +148,7 @@ test.each([
   [[0, 0, 100], 102, 900, ""],
   [["", "a1"], "b2", "c3", ""],
 ])(
-  "crash recovery allows for normal variation in a value that takes the values %j, is %j in a rerun, and ends as %j after a crash",
+  "the crash recovery check allows for a value's normal variation between runs (values during the job %j, in a rerun %j, after the crash %j)",
   (values, control, value, expected) => {
     const { judge, describe } = recordSteps(values.map((one) => orderAt(0, one)));
     judge.learnFromRerun(orderAt(DAY_MS, control));
@@ -186,7 +186,7 @@ test("after a crash, only the table or key that contains the job's payload is re
   expect(listJobHolders(job, snapshot({ ...others, beats: [{ at: 3 }] }))).toEqual([]);
 });
 
-test("a heartbeat write is removed from a crash point that also has one of the job's writes", () => {
+test("if a heartbeat and a job write at the same step, the crash point at that step lists only the job's write", () => {
   const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
   const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(3, true)]);
   Object.assign(job, { empty: job.queued, sampledCommands: [] });
@@ -217,7 +217,7 @@ test.each([
   [{ ignored: ["Redis total"] }, ""],
   [{ ignored: ["Redis tot"] }, "missing"],
 ])(
-  "after a crash, a Redis key with %j is classified as '%s'",
+  "the crash recovery check reports a missing or repeated Redis write, unless the key is short-lived, ignored, the queue's own or varies by run (%j: '%s')",
   ({ key = "total", ttlMs = -1, value, controlKey = key, ignored }, expected) => {
     const withKey = (name, stored) => ({
       effects: [mail],
@@ -230,7 +230,7 @@ test.each([
   },
 );
 
-test("a heartbeat is not a crash point, but a background write to the compared data is", () => {
+test("the crash test does not crash a worker at a heartbeat write, but does at a background write to the data that it compares", () => {
   const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
   const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(2, true)]);
   Object.assign(job, { empty: job.queued, sampledCommands: [] });
@@ -241,7 +241,7 @@ test("a heartbeat is not a crash point, but a background write to the compared d
   expect(job).toMatchObject({ states: [{ effectsAfter: [mail] }, steps[2]], heartbeatPlaces: ["beats"] });
 });
 
-test("a lost job is blamed on the queue library only if the job was unprotected for a single round trip", () => {
+test("a job lost in a crash is blamed on the queue library only if it could be lost during just one Redis round trip", () => {
   const job = {
     states: [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"], effectsBefore: [] })),
     library: findLibrary(["rq:wip"]),
@@ -269,7 +269,7 @@ test.each([
   ["dramatiq:__acks__.1.default", true],
   ["taken", false],
 ])(
-  "after a crash, a job that remains in %s gets extra time for its queue library to redeliver it: %s",
+  "after a crash, a job gets extra time to be redelivered only if it is stored in a queue library's own key (%s: %s)",
   (place, expected) => {
     const crash = snapshot({ [place]: [{ id: 7 }] });
     expect([crash, empty].map((now) => isHeldByRedeliveringLibrary(recording, crash, now))).toEqual([expected, false]);
@@ -288,7 +288,7 @@ test.each([
   ["it spans the job", "_kombu.binding.celery", "unacked", [mail], false],
   ["only a name resembles the library's", "unacked", "unacked", [], false],
 ])(
-  "a lost job is blamed on the queue library only if the library's own next write would have protected it: %s",
+  "a job lost in a crash is blamed on the queue library only if the library's own next write would have made it recoverable: %s",
   (_, key, closedBy, effectsBefore, expected) => {
     const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
     expect(isLossCausedByQueueLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(
@@ -302,7 +302,7 @@ test("a queue library's keys are recognised with a custom prefix, and so are its
   expect([hasRole("noJobs", "j|250101|9:05"), hasRole("timed", "rq:scheduled:default")]).toEqual([true, true]);
 });
 
-test("crash recovery runs the workers just before each TTL expires, and after each clock jump", () => {
+test("after a crash, the simulation lets the workers run just before each key's TTL expires, and after each clock jump", () => {
   const periods = planRecovery([0, 100], [-1, 60, 62, 30, 500], 5);
   expect(periods.map(({ fromMs, untilMs }) => `${fromMs}-${untilMs}`)).toEqual(["0-0", "25-30", "55-60", "100-100"]);
 });
@@ -314,7 +314,7 @@ test("popping BullMQ's marker key is not mistaken for dequeuing the job", () => 
   expect(findDequeue({ empty, queued: produced, states: steps, library: findLibrary(keys) })).toBe(steps[1]);
 });
 
-test("a Bull job that failed an attempt and is listed as active is retrying only if a live worker has it", () => {
+test("a Bull job that is listed as active after a failed attempt counts as being retried only if its worker is still running", () => {
   const now = {
     keys: new Map(["id", "active"].map((name) => [name, { db: 0, key: Buffer.from(`bull:mail:${name}`) }])),
     tables: {

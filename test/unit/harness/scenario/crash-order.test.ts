@@ -8,7 +8,7 @@ test.each([
   ["beat ack effect beat", ["beat,ack after 0 effects", "beat after 1 effects"]],
   ["effect beat beat ack", ["beat,beat,ack after 1 effects"]],
 ])(
-  "commands on one paused connection keep their order relative to the job's side effect: %s",
+  "when the proxy pauses a connection, it records which of its commands came before and after the job's side effect: %s",
   async (actions, expected) => {
     const traffic = new TrafficProxy();
     const [effects, received, steps] = [[], [], []];
@@ -51,7 +51,7 @@ test("thousands of heartbeats that queue up behind a paused Redis command are al
 test.each([
   [["EVAL sweep", "SET pass"], ["EVAL sweep"]],
   [["EVAL sweep", "GET pass"], []],
-])("a crash point is named after a background script only if the job itself wrote nothing: %j", (texts, unrelated) => {
+])("a crash point's description leaves out a background script, unless the job itself wrote nothing at that step: %j", (texts, unrelated) => {
   const sent = texts.map((text) => ({ kind: text, plainKind: text, words: text.split(" "), entries: [{ text }] }));
   expect(listUnrelatedCommands(sent, (kind) => kind === "EVAL sweep")).toEqual(unrelated);
 });

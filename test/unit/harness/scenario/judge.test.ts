@@ -76,7 +76,7 @@ test("comparing only the changed rows gives the same differences as comparing wh
   expect(diff(changed([was]), [outcome({})])).toEqual(["- id=1 n=0"]);
 });
 
-test("a row whose only change is a current timestamp counts as unchanged, even for the rows that refer to it", () => {
+test("when tables are compared, a row whose only change is a timestamp set to the current time counts as unchanged, even for rows that refer to it", () => {
   const child = { c: { source: "rows", rows: [{ t: 1 }], before: [], links: { t: { table: "t", column: "id" } } } };
   const touch = (ms) => ({
     ...outcome({}),
@@ -144,27 +144,27 @@ test("a finding shows a wrong timestamp relative to the current time", () => {
   ]);
 });
 
-test("a concurrent request may be treated as never sent only if its response asked the client to retry", () => {
+test("the sequential orders that a race is compared with may omit a request only if its response asked the client to retry", () => {
   const list = (...pair) => listSequentialOrders(pair, ({ isBusy }) => isBusy).map(({ actions }) => actions.join(""));
   expect(list(answer("a", 200), answer("b", 500))).toEqual(["ab", "ba"]);
   expect(list(answer("a", 200), answer("b", 409, true))).toEqual(["ab", "ba", "a"]);
   expect(list(answer("a", 409, true), answer("b", 409, true))).toEqual(["ab", "ba", "b", "a", ""]);
 });
 
-test("a 4xx response may be explained by another request's unfinished work, but a 5xx or a missing response may not", () => {
+test("in a race, a 4xx response may be explained by the other request's unfinished work, but a 5xx or a missing response may not", () => {
   const list = (status) =>
     listBackToBackOrders([answer("a", status), answer("b", 200)]).map(({ actions }) => actions.join(""));
   expect([410, 200, 500, 0].map(list)).toEqual([["ba"], [], [], []]);
 });
 
-test("when a request is retried, each successful attempt must have taken effect, and each failed attempt may have", () => {
+test("a retried request may take effect as few times as it succeeded, and as many times as it was sent", () => {
   const tries = [answer("a", 0), answer("a", 200)];
   expect(
     [0, 1, 2].map((successes) => listAllowedRetryExecutions(tries, successes).map(({ actions }) => actions.length)),
   ).toEqual([[0, 1, 2], [1, 2], [2]]);
 });
 
-test("a response counts as a success only if it resembles the successful response in the sequential runs", () => {
+test("a retried request's response counts as a success only if it resembles the successful response in the sequential runs", () => {
   const got = (body, more) => ({ ...answer("a", 200), body, location: "/done", ...more });
   const twice = ["x", "y"].map((id) => ({
     ...outcome({}),
@@ -193,7 +193,7 @@ test("an extra external call counts as a repeat only if it has the same body, an
   );
 });
 
-test("a later request counts as blocked only if it is rejected although every sequential run accepts it", () => {
+test("a follow-up request after a test counts as blocked only if it is rejected although every sequential run accepts it", () => {
   const probed = (status) => ({ ...outcome({}), probe: { answer: answer("a", status), waitedMs: 0 } });
   const grade = (status, ...references) => rule(probed(status), references.map(probed)).grade;
   expect([grade(409, 200), grade(200, 200), grade(409, 410), grade(409, 200, 410)]).toEqual([
@@ -213,7 +213,7 @@ test.each([
   ["POST /a", [200, 422], [200, 409], "wrong answers", "held"],
   ["POST /a", [500, 200], [200, 500], "held", "held"],
 ])(
-  "with correct data, two calls of %s that return %j instead of the sequential %j get the expected classification",
+  "if concurrent requests leave correct data, only some differences in status codes are violations (%s returns %j instead of %j)",
   (action, statuses, serial, chosen, recorded) => {
     const [seen, reference] = [statuses, serial].map((own) => ({
       ...outcome({}),
@@ -227,7 +227,7 @@ test.each([
   },
 );
 
-test("the closest sequential order is chosen by data and then by status codes, and a different response body is only a warning", () => {
+test("a concurrent run is compared with the sequential order that best matches its data and then its status codes, and a different body is only a warning", () => {
   const run = (n, status, body = 1) => ({ ...outcome({ t: [{ n }] }), answers: [{ ...answer("a", status), body }] });
   const against = (...runs) =>
     judge(
@@ -241,7 +241,7 @@ test("the closest sequential order is chosen by data and then by status codes, a
   expect(diffResponseBodies(against(run(1, 200, 2), run(1, 200)))).toEqual([]);
 });
 
-test("a call or write counts as background activity only if an idle service makes it in both halves of the observation", () => {
+test("an external call or write counts as background activity only if the idle service makes it in both halves of the time that it is watched", () => {
   const [poll, send] = [{ body: { wait: 1 } }, { body: { text: "hi" } }];
   const at = (beats, once) =>
     outcome(
@@ -338,7 +338,7 @@ test.each([
   [{ errors: [{}] }, "wrong answers"],
   [{ ok: true, error: null, errors: [] }, "held"],
 ])(
-  "two successful responses, where a sequential run answers the second with 200 and %j, are classified as '%s'",
+  "two successful concurrent requests are a violation if the second one's body reports an error when run sequentially (%j: '%s')",
   (body, grade) => {
     const answers = [answer("a", 200), answer("a", 200)];
     const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
@@ -349,7 +349,7 @@ test.each([
   },
 );
 
-test("a generated string that only concurrent requests store twice is reported, unless it is short or a timestamp", () => {
+test("a generated string such as an invoice number is reported if only concurrent requests store it twice, unless it is short or a timestamp", () => {
   const run = (...numbers) => outcome({ invoices: numbers.map((number) => ({ number })) });
   const find = (text, reference = run("INV-0102-1", "INV-0102-2")) =>
     findDuplicateTokens(run(text, text), [reference], new Set(["invoices.number"]));
@@ -422,7 +422,7 @@ test("a 200 response with an error in its body counts as a conflict only if a co
   expect([granted, refused].map((other) => isConflictResponse(refused, [refused, other]))).toEqual([true, false]);
 });
 
-test("a finding says so if a successful request stored none of its rows", () => {
+test("a race's finding says so if one of the requests succeeded without storing any of its rows", () => {
   const actions = ["a", "a"];
   const answers = actions.map((action) => answer(action, 201));
   const rows = (count) => ({ ...outcome({ t: Array(count).fill({ n: 1 }) }), answers });
@@ -433,7 +433,7 @@ test("a finding says so if a successful request stored none of its rows", () => 
   expect(explainWith(["t", "t"])).toBe("Two concurrent calls of a left 1 row too few in t.");
 });
 
-test("rows that differ from those of the sequential run are a violation", () => {
+test("a concurrent run is a violation if its database rows differ from those of the sequential run", () => {
   expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
 });
 
@@ -443,7 +443,7 @@ test.each([
   ["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
   ["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
   ["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
-])("two successful calls of %s with the bodies %j and correct data are classified as '%s'", (action, bodies, grade) => {
+])("two concurrent successes instead of one success and a 409 are allowed only for an idempotent action such as a like (%s, bodies %j: '%s')", (action, bodies, grade) => {
   const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
   const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
   const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];

@@ -20,7 +20,7 @@ test.each([
   [[], ["PING"], false],
   [["PING"], ["UPDATE"], false],
 ])(
-  "if pauses were reached at the commands %j and missed at %j, a pair of racing requests counts as tested: %s",
+  "a race between two requests can count as tested if it missed a pause at a PING, but not at its writes (reached %j, missed %j: %s)",
   (hit, missed, expected) => {
     const coverage = new Coverage();
     const tasks = [...hit, ...missed].map(pauseAt);

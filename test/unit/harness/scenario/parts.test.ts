@@ -99,7 +99,7 @@ test.each([
   [SIZE_LIMITS.requests, 0],
   [SIZE_LIMITS.allBodiesBytes / SIZE_LIMITS.bodyBytes, SIZE_LIMITS.bodyBytes],
 ])(
-  "if the user's tests send ten times too many requests, %i are kept, and the rest are listed as not tested",
+  "if the user's tests send ten times more requests than can be stored, %i are kept for race testing, and the others are listed as not tested",
   (most, length) => {
     const requests = new DistinctRequests();
     for (let index = 0; index < 10 * most; index++)
@@ -119,7 +119,7 @@ test.each([
     [1, 4, 7, 10, 13],
   ],
 ])(
-  "the last successful request before a rejection is also tested for races, unless it is its route's first request (%#)",
+  "a recorded request that succeeded just before its route began to reject requests is also tested for races, unless it was the route's first (%#)",
   (statuses, chosen) => {
     const last = new LastSuccessTracker();
     const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
@@ -135,7 +135,7 @@ test.each([
   ["the same reads and no write", { writes: [], statements: ["SELECT seats"] }, "<p>Sold out</p>", [1]],
   ["other reads", { writes: [], statements: ["SELECT prices"] }, { result: 3 }, []],
 ])(
-  "a 200 response with %s is examined as a possible rejection, to select the last successful request before it",
+  "when choosing recorded requests to test for races, a 200 response counts as a rejection if it has an error or lacks the usual write (%s)",
   (_, third, answer, chosen) => {
     const last = new LastSuccessTracker();
     const common = { url: "/rpc", writes: ["INSERT"], statements: ["INSERT", "SELECT seats"] };
@@ -182,7 +182,7 @@ test.each([
   expect(parseJsonLossless(json)).toEqual(values);
 });
 
-test("a request that calls a SQL function is examined again, even if it changed nothing the first time", () => {
+test("a recorded request that calls a SQL function is checked for writes each time, even if it changed nothing the first time", () => {
   const requests = new DistinctRequests();
   const call = (mayHideWrites) => makeExchange(`POST /${mayHideWrites}`, { statements: ["SELECT"], mayHideWrites });
   for (const exchange of [call(true), call(false)]) requests.add(exchange, { fields: [], rows: [] });
@@ -197,21 +197,21 @@ test("a route whose recorded requests all failed is listed as rejected", () => {
   expect(requests.listRefused()).toEqual(["PUT /user"]);
 });
 
-test("of many concurrent recorded requests to a route, only the first few and any with a new write are sent again", () => {
+test("of a route's many recorded requests that overlapped other requests, only the first few and any with a new kind of write are sent again", () => {
   const requests = new DistinctRequests();
   for (let index = 0; index < 10 * SIZE_LIMITS.overlapped; index++)
     requests.addOverlapped(makeExchange("POST /rpc", { index, writes: [index === 99 ? "DELETE a" : "UPDATE a"] }));
   expect(requests.overlapped.map(({ index }) => index)).toEqual([0, 1, 2, 99]);
 });
 
-test("updating a last-used timestamp does not count as a change, and a field is ignored only if most GET routes write it", () => {
+test("a recorded request that only updates a last-used timestamp counts as changing nothing, and a field is ignored only if most GET routes write it", () => {
   const changes = { tokens: { key: "id", before: [{ id: 1, at: "2026-01-01" }], rows: [{ id: 1, at: "2026-01-02" }] } };
   expect(summariseChanges(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
   expect(summariseChanges(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
   expect(findFieldsWrittenByGets([["log", "links.used"], ["log"]])).toEqual(["log"]);
 });
 
-test("a request's background work ends at the commit of its last write to a table that is not ignored", () => {
+test("a request's work counts as complete at the commit of its last write to a table that is not ignored", () => {
   const write = (table, isInTransaction = true) => ({
     reads: [],
     writes: table ? [`table:${table}`] : [],
@@ -225,7 +225,7 @@ test("a request's background work ends at the commit of its last write to a tabl
   expect(findEnd(write("log"), commit())).toBe(-1);
 });
 
-test("a streamed request to a stub counts as pending only after its last chunk", () => {
+test("a chunked HTTP request to a stub counts as waiting for a response only after its last chunk", () => {
   const traffic = new TrafficProxy();
   const wire = { receive() {}, finished() {}, lost() {} };
   const link = traffic.intercept({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);

@@ -31,7 +31,7 @@ test("a candidate URL prefix is chosen only if the service answers it differentl
   expect(["/shops", "/shop/1"].map((url) => addPrefix(url, "/shop"))).toEqual(["/shop/shops", "/shop/1"]);
 });
 
-test("a path segment that is literal in the app's source stays in the route's name, unless a known finding uses the older name", () => {
+test("a URL segment that is a literal in the app's source is not replaced by {} in the route's name, unless a known finding names the route that way", () => {
   const { fixedWords } = scanSourceForUrlPaths(
     project({ "app.js": 'app.post("/users/:name/admin")', "app.test.js": 'post("/users/ann/admin")' }),
   );
@@ -70,7 +70,7 @@ test.each([
   ["", true, ""],
   ["/2", false, ""],
 ])(
-  "redirecting a Redis URL that ends in '%s' keeps its database number only if keepsDatabase is set (%s)",
+  "redirecting a Redis URL that ends in '%s' to the test server keeps its database number only if keepsDatabase is set (%s)",
   (end, keepsDatabase, kept) => {
     const [{ redirect }] = findServerAddressVariables({ QUEUE: `redis://cache.example${end}` });
     expect(redirect({ url: "redis://private", keepsDatabase })).toEqual({ QUEUE: `redis://private${kept}` });
@@ -88,7 +88,7 @@ test.each([
   [[`${READ} FOR UPDATE`, WRITE], { isInTransaction: true }, 0],
   [["SELECT pg_advisory_lock(1)", READ, WRITE], {}, 0],
   [[READ, WRITE], { isInTransaction: true, isSerializable: true }, 0],
-])("the SQL statements %j with %j contain %i unlocked read-modify-writes", (statements, more, expected) => {
+])("a SQL read followed by a write is flagged as a possible race unless it is locked or serializable (%j with %j: %i flagged)", (statements, more, expected) => {
   expect(listUnlockedReadModifyWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
 });
 
@@ -97,7 +97,7 @@ test.each([
   ["x = 1", "", 1],
   ["x = 1 AND y = 2", "ON CONFLICT (x, y) DO UPDATE SET n = 3", 1],
 ])(
-  "with a unique index on x and y, a SELECT where %s followed by an INSERT %s counts as %i unlocked read-modify-writes",
+  "a SELECT followed by an INSERT is flagged as a possible race unless a unique index on (x, y) rejects the duplicate (where %s, INSERT suffix '%s': %i flagged)",
   (where, end, expected) => {
     const commands = [{ sql: `SELECT n FROM a WHERE ${where}` }, { sql: `INSERT INTO a VALUES (1, 2, 3) ${end}` }];
     expect(listUnlockedReadModifyWrites(commands, { tables: { a: { uniqueKeys: [["x", "y"]] } } })).toHaveLength(
@@ -106,7 +106,7 @@ test.each([
   },
 );
 
-test("routes that are likely to race are tested first, and variants or costly routes do not delay the others", () => {
+test("routes that are likely to race are tested first, and a route's further variants and slow routes come after the other likely ones", () => {
   const outlines = ["safe", "costly", "a", "a (2)", "b"].map((name) => ({
     name,
     recorded: { priority: { isLikelyToRace: name !== "safe", commands: name === "costly" ? 50 : 5 } },

@@ -42,7 +42,7 @@ test.each([
   [PAYPAL, {}, "/refunds", "200 2", 2],
   [{}, { idempotencyKey: ({ body }) => JSON.parse(body).key }, "/charges", "400 idempotency_error", 1],
 ])(
-  "a stub that gets the headers %o, with the options %o, answers a key reused for another amount at %s with %s",
+  "an HTTP stub treats an idempotency key that is reused for another amount as Stripe or PayPal would (headers %o, options %o, path %s: %s)",
   async (headers, options, path, expected, effects) => {
     const { post, countEffects, stubs } = openStub(options);
     await post(headers, '{"key":"k","amount":1}');
@@ -59,7 +59,7 @@ test.each([
   [STRIPE, 429, "200 2"],
   [PAYPAL, 500, "200 2"],
 ])(
-  "a stub that gets the idempotency header %o answers retries after status %s with %s",
+  "an HTTP stub repeats or forgets a failed response to an idempotent request as Stripe or PayPal would (header %o, status %s, retry gets %s)",
   async (headers, status, expected) => {
     const { post, countEffects } = openStub({}, status);
     await post(headers);
@@ -90,7 +90,7 @@ test.each([
   [{}, ["pay"]],
   [{ idempotencyKey: () => "k" }, []],
 ])(
-  "after a repeated call to a stub with the options %o, the hosts listed as assumed idempotent are %j",
+  "after a retried call, a stubbed host is listed as assumed to be idempotent, unless the user configured its key (options %o: %j)",
   async (options, hosts) => {
     const { post, stubs } = openStub(options);
     await post(STRIPE);
