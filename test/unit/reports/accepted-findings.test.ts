@@ -37,7 +37,7 @@ describe.each([
   });
 });
 
-test("a defect with a new cause is reported once, and an accepted defect with the same symptom is not reported again", () => {
+test("with known findings, a report lists a defect with a new cause once, and omits a known defect that has the same symptom", () => {
   const [symptom, old, fresh] = [findingTag(overlap), "validity: no key", findingTag(deleted)];
   const incidents = [
     [old, "redis-unavailable"],

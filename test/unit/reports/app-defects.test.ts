@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { appResult } from "../../fixtures/results/app-result.ts";
 import { reported } from "../../fixtures/results/context.ts";
 
-test("the defect of a failed --check shows what the command printed, and other defects do not", () => {
+test("a report shows the output of a failed --check command under that defect, and not under other defects", () => {
   const result = appResult();
   const check = { check: "check", class: "check failed", property: "check", evidence: [] };
   result.findings.push({ ...result.findings[0], ...check, message: "The command node check.js ended with code 1." });

@@ -28,7 +28,7 @@ describe.each(names)("the report of the stored example result %s", (name) => {
     expect(lines.filter((line) => terminalWidthOf(line) > 100 && !line.includes("npx harness"))).toEqual([]);
   });
 
-  test("shows the title, the code and the steps before the checked properties in HTML", () => {
+  test("has an HTML version that shows the defect's title, source code and steps before the list of checked properties", () => {
     expect(reported("html", result)).toMatch(/<h1>.*?<mark>.*?class="(sequence|steps)".*?class="properties"/s);
   });
 });

@@ -36,7 +36,7 @@ test.each<[string, string, RunResult, RunResult]>([
   ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
   ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
   ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
-])("if the head run is %s, a comparison reports the base run's failure as %s", (_, word, base, head) => {
+])("a comparison reports a base run's failure as fixed only if the head run could have found it again (head is %s: %s)", (_, word, base, head) => {
   const result = compared(base, head, { paired: false, strict: true });
   expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
   if (word === "Not tested") expect(result.status).toBe("unknown");
@@ -52,7 +52,7 @@ test.each<[string, string, RunResult]>([
   ["converge", "unknown", convergeResult()],
   ["lock", "passed", lock],
 ])(
-  "if the head run of harness %s is UNKNOWN, the comparison's status is %s, and UNKNOWN with --strict",
+  "an UNKNOWN head run makes a comparison inconclusive, and UNKNOWN with --strict (harness %s, status without --strict: %s)",
   (_, status, base) => {
     const head = { ...base, status: "unknown" as const };
     expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
@@ -87,7 +87,7 @@ test.each([
   [{ lost: 1 }, "lost work", "Jobs were lost"],
   [{ duplicated: 1 }, "duplicates", "Jobs ran more than once"],
 ])(
-  "a comparison adds a row for the lost or duplicate jobs %j only if none of the lock's findings already reports them",
+  "a comparison adds a row for lost or duplicate jobs only if none of the lock's findings already reports them (%j)",
   (jobs, check, what) => {
     const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
     expect(hasRow(finding(), finding({ check }))).toBe(false);
@@ -180,7 +180,7 @@ test.each([
   [true, "broke", "held", "appeared!"],
   [true, "held", "broke", "vanished"],
 ])(
-  "a comparison of matrices (lock deliberately broken: %s) reports a verdict that goes from %s to %s as %s",
+  "comparing two harness matrix runs classifies the change in a lock's verdict (deliberately broken: %s, from %s to %s: %s)",
   (onPurpose, was, is, change) => {
     const expected = change ? [`${change} a: s0: ${was ?? "not run"} → ${is}`] : [];
     expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);
@@ -205,7 +205,7 @@ test.each([
   expect(compared(base as never, head as never).warnings).toEqual([warning]);
 });
 
-test("a new bug with two symptoms is one failure, which the comparison stores with its steps", () => {
+test("a comparison counts a new bug with two symptoms as one failure, and stores the steps that lead to it", () => {
   const findings = [overlapFinding(), { ...overlapFinding(), check: "duplicates", class: "concurrent" }];
   const head = addMissingPropertyResults(lockResult({ status: "failed", findings }));
   const { correctness, defects } = compared(addMissingPropertyResults(lock), head, { paired: false });

@@ -34,7 +34,7 @@ test.each([
   ["app", "bailLater", "bailLater!"],
   ["app", "neverbail", "neverbail!"],
 ])(
-  "comparing two %s runs that differ in the option %s lists the difference %s, where ! means not comparable",
+  "a comparison lists an option that differs between runs, and marks it with ! if it makes them incomparable (%s runs, option %s: %s)",
   (kind, key, expected) => {
     const [base, head] = [results[kind], withOption(results[kind], key, "other")];
     expect([names(base, head), names(head, base)]).toEqual(Array(2).fill(expected ? [expected] : []));
@@ -81,7 +81,7 @@ test.each([
   [{ generator: 1, replay: "converge --regions 3" }, "regions!"],
   [{ generator: 2, replay: "converge" }, "regions!"],
 ])(
-  "comparing a stored run with --regions 3 and %j against the default lists the difference %s, where ! means not comparable",
+  "a stored converge run with --regions 3 is comparable with a default run only if 3 was its own default (%j: %s, where ! means incomparable)",
   (more, expected) => {
     const head = withOption(converge, "regions", undefined);
     expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);

@@ -25,7 +25,7 @@ test.each([
   ["it has another class", appWith({ class: "other" }), ["In both"]],
   ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
 ])(
-  "a comparison reports the right state for the base's harness app finding if, in the head run, %s",
+  "a comparison classifies a harness app finding of the base run as fixed, not tested or still present (in the head run, %s)",
   (_, head, expected) => {
     expect([...new Set(words(app, head))]).toEqual(expected);
   },
@@ -53,7 +53,7 @@ test.each([
   ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
   ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
 ])(
-  "a comparison reports the right state for the base's simulation finding if, in the head run, %s",
+  "a comparison reports a simulation finding of the base run as fixed only if the head run retested it (in the head run, %s)",
   (_, head, word) => {
     expect(words(search, head)).toEqual([word]);
   },
@@ -81,7 +81,7 @@ test("a comparison lists each finding once, with its state in the base and the h
   ]);
 });
 
-test("in a comparison, a finding that now needs a fault is not new, but one that now occurs without any fault is new", () => {
+test("in a comparison, a finding is not new if only the head run needs a fault for it, but is new if only the head run shows it without one", () => {
   const anyFault = appWith({ fault: null });
   expect(rows(anyFault, app)).toMatchObject([{ change: "remained" }]);
   expect(rows(app, anyFault)).toMatchObject([{ change: "remained" }, { change: "appeared" }]);

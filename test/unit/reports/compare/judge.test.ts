@@ -52,7 +52,7 @@ describe("comparing a metric over eight pairs of rounds", () => {
     });
   });
 
-  test("a metric's minimum absolute change raises its relative regression threshold", () => {
+  test("a metric's minimum absolute change raises its regression threshold if it exceeds the relative threshold", () => {
     expect(judge(pair(flat(8), near(8, 140), { floor: 50 }))).toMatchObject({ threshold: 0.5, verdict: "unchanged" });
     expect(judge(pair(flat(8, 0), flat(8, 0), { floor: 50 })).threshold).toBe(0.1);
   });
@@ -119,7 +119,7 @@ test.each([
   [[100], [900], false],
   [[100, 100], [900], false],
 ])(
-  "with too few rounds for a test, a metric that goes from %j to %j is flagged as looking worse: %s",
+  "with too few rounds for a statistical test, a metric is flagged as looking worse only if each of several rounds is twice as bad (%j to %j: %s)",
   (base, head, looksWorse) => {
     expect(judge(pair(base, head), stored)).toMatchObject({ note: "not enough rounds", looksWorse });
   },
@@ -157,7 +157,7 @@ test("a virtual-time comparison uses the median and range for few rounds, and a 
 describe("a metric that is undersampled or for information only", () => {
   const few = { gated: false, requests: { perRound: 20, needed: 50 } };
 
-  test("only the base run's sample count decides whether a metric is tested, and an untested metric has a note with the reason", () => {
+  test("only the base run's sample count decides whether a metric is tested for a regression, and an untested metric has a note with the reason", () => {
     const many = { gated: true, requests: { perRound: 90, needed: 50 } };
     expect(judge(pair(flat(8), flat(8), many, few)).gated).toBe(true);
     expect(judge(pair(flat(8), flat(8), few, many))).toMatchObject({
@@ -183,7 +183,7 @@ describe("a metric that is undersampled or for information only", () => {
     ["is unchanged", pair(flat(8), flat(8)), true],
     ["of another lock regressed", pair(flat(8), near(8, 150), { group: "b" }), true],
   ])(
-    "an undersampled metric is flagged as worse unless a tested metric already reports the slowdown: the tested metric %s",
+    "a slower metric with too few samples is flagged only if no statistically tested metric of its lock shows the slowdown (the tested metric %s)",
     (name, gated, isShown) => {
       const { metrics } = judgeMetrics([gated, pair(flat(8), near(8, 150), few)] as never, paired);
       expect(metrics.map(({ looksWorse }) => looksWorse)).toEqual([name === "looks worse", isShown]);
@@ -199,7 +199,7 @@ test.each([
   [[2, 2.21], [3, 3], undefined],
   [[2], [3.5], "regressed"],
   [[2.5], [4], undefined],
-])("a per-round count that goes from %j to %j is judged %s", (base, head, verdict) => {
+])("a count is compared without a statistical test, but only if it barely varies between rounds (%j to %j: %s)", (base, head, verdict) => {
   expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
     verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not tested: the count varies between rounds" },
   );

@@ -22,7 +22,7 @@ test.each([
   [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
   [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
 ])(
-  "a comparison judges a change in a lock's tolerated fault durations from %o to %o",
+  "a comparison fails if a lock tolerates only shorter faults, or recovers more slowly after a worker kill (from %o to %o)",
   (base, head, status, headline) => {
     const result = compare(search(base), search(head));
     expect([result.status, compareHeadline(result)]).toEqual([status, headline]);

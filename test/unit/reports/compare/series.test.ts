@@ -44,7 +44,7 @@ test("a percentile can fail a comparison only if rounds have enough requests for
   expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
 });
 
-test("a comparison measures throughput as the share of completed jobs or as lock cycles per second, and uses the baseline in a run without a lock", () => {
+test("a comparison measures throughput as the share of completed jobs or as lock cycles per second, and uses the no-lock baseline if a run has no lock", () => {
   const jobs = { ...template.jobs, offered: 4, executed: 3 };
   expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
     "a|achieved|share of jobs done||higher|true|0|1,0.75",

@@ -55,7 +55,7 @@ test.each([
     /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
 ])(
-  "a comparison with %j gives '%s' as its verdict, its status and its status with --strict",
+  "a comparison's verdict and status follow from its changed findings and metrics (%j: verdict, status and --strict status are '%s')",
   (given, expected, reason) => {
     const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), paired);
     const strictly = decideComparisonVerdict(comparison(given), { ...paired, strict: true }).status;
@@ -73,7 +73,7 @@ test("a noisy comparison of stored runs does not suggest more pairs of rounds", 
   );
 });
 
-test("the verdict lists undersampled percentiles and the sample count that they need", () => {
+test("a comparison's verdict lists the percentiles that had too few samples, and how many they need", () => {
   const few = (name, perRound, needed) => ({ name, gated: false, requests: { perRound, needed } });
   const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
   const metrics = [few("p99", 30, 500), few("p90", 20, 50), few("Q90", 25, 50), enough];
@@ -87,7 +87,7 @@ test.each([
   [{ metrics: [metric("regressed"), metric("regressed", { metric: "commands" })] }, false],
   [{ simulated: true }, false],
   [{ verdict: "broke" }, false],
-])("a regression with %j must be confirmed by more rounds: %s", (more, isNeeded) => {
+])("a regression needs more rounds to confirm it only if it is a timing regression in a real-time run (%j: %s)", (more, isNeeded) => {
   expect(regressionNeedsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
 });
 

@@ -28,7 +28,7 @@ test("a comparison page shows duplicates, histograms and throughput above the ta
   expect(places).toEqual(places.toSorted((a, b) => a - b));
 });
 
-test("a comparison's HTML report has no file paths in legends, no repeated axis labels, and no line break before a name's comma", () => {
+test("a comparison's HTML report has no file paths in legends, no repeated axis labels, and no line break between a lock's name and its comma", () => {
   const legends = page.match(/<ul class="legend">.*?<\/ul>/g);
   expect(legends.filter((legend) => !legend.includes("Base") || legend.includes("report.html"))).toEqual([]);
   for (const drawing of page.match(/<svg viewBox="0 0 \d{3,}.*?<\/svg>/gs)) {

@@ -2,7 +2,7 @@ import { expect, it } from "vitest";
 import { forestPlot } from "../../../../reports/documents/compare.ts";
 import { regressedComparison } from "../../../fixtures/results/compare-result.ts";
 
-it("the forest plot draws a hundredfold change to scale, instead of clamping it", () => {
+it("the chart of metric changes (forest plot) draws a hundredfold change to scale, instead of clamping it", () => {
   const [first, second] = regressedComparison().metrics;
   if (first === undefined || second === undefined) throw new Error("the fixture has metrics");
   const metrics = [

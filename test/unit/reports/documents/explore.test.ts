@@ -14,7 +14,7 @@ test.each([
   [1, 1, "A worker died. Found after"],
   [2, 2, "A worker died. Found after"],
   [2, 3, "The search had injected 3 faults, and the failure needs 2 of them."],
-])("if a lock defect needs %i of the %i injected faults, the report says: %s", (needed, faultsBefore, sentence) => {
+])("a lock defect's report says which of the injected faults the failure needs (%i of %i: %s)", (needed, faultsBefore, sentence) => {
   const result = exploreResult();
   const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
   const { trigger, details } = describeDefect(result, defect);
@@ -95,7 +95,7 @@ test.each([
   [1, "job"],
   [2, "worker"],
 ])(
-  "if worker %d deletes the key that worker 1 wrote, the finding calls it the lock of another %s",
+  "a finding about a deleted lock key says whether it belonged to another worker or another job of the same worker (worker %d deletes: %s)",
   (deleter, owner) => {
     const commandOf = (worker) => ({ op: "trace", detail: { kind: "command", worker } });
     const evidence = [commandOf(1), { op: "acquire", phase: "ok", worker: 1 }, commandOf(deleter)];
@@ -108,7 +108,7 @@ test.each([
   ["j1", "The same job ran twice at the same time"],
   ["j2", "Two workers held the same lock at the same time"],
 ])(
-  "if the steps show the jobs j1 and %s holding the lock, a defect with a duplicate has the title: %s",
+  "a defect's title says that a job ran twice only if its timeline shows the same job holding the lock twice (j1 and %s: %s)",
   (job, title) => {
     const grants = ["j1", job].map((job, index) => ({ op: "acquire", phase: "ok", worker: index + 1, job }));
     const findings = [finding("exclusion", "broken promise", grants), finding("duplicates", "concurrent")];
@@ -130,7 +130,7 @@ test("a finding about two jobs of one worker does not speak of another worker", 
   }
 });
 
-test("the report on a lock's defect asks for a new search, because one defect can hide another", () => {
+test("the report on a lock's defect advises searching again after the fix, because one defect can hide another", () => {
   const result = exploreResult();
   expect(result.defects.map((defect) => /search again/.test(describeDefect(result, defect).details[0]))).toEqual([
     true,

@@ -13,7 +13,7 @@ const found = (check: string, kind: string, count = 1, more: Partial<ShownFindin
 });
 
 describe("the causes of findings", () => {
-  it("one incident's findings are merged, with the worst symptom as the title and the expired lease as the reason", () => {
+  it("findings caused by one expired lease are merged, with the worst symptom as the title and the expired lease as the reason", () => {
     const causes = groupFindingsByCause([
       found("exclusion", "expired hold", 101),
       found("duplicates", "concurrent", 92),
@@ -65,7 +65,7 @@ describe("the causes of findings", () => {
   });
 });
 
-test("a finding is explained by the check that reports it", () => {
+test("a finding's title is looked up by its check and class, and is undefined for an unknown class", () => {
   expect(textOfFinding({ check: "duplicates", class: "concurrent" })?.title).toBe(
     "The same job ran twice at the same time",
   );

@@ -38,7 +38,7 @@ describe("a convergence report's sentences", () => {
     expect(convergeHeadline({ ...result, status: "unknown", crdts })).toBe("No verdict.");
   });
 
-  it("a converge report names the latency cost of a data type that avoids conflicts by waiting", () => {
+  it("a converge report states the latency cost of a data type whose writes wait for other regions to avoid conflicts", () => {
     const result = convergeResult();
     const [crdt] = result.crdts;
     if (crdt === undefined) throw new Error("the fixture has a data type");
@@ -123,7 +123,7 @@ describe("the threads and machines that a converge report lists", () => {
   });
 });
 
-it("a counterexample says how far it was shrunk, and whether shrinking was cut short", () => {
+it("a CRDT counterexample says how many events shrinking removed, and whether shrinking was cut short", () => {
   const failure = lostUpdate();
   expect(describeShrinking(failure)).toBe("58 events shrunk to 6");
   expect(describeShrinking({ ...failure, eventsBefore: 3, eventsAfter: 4 })).toBe("simplified to 4 events");

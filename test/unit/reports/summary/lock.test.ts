@@ -22,7 +22,7 @@ describe("a lock report's headline", () => {
     );
   });
 
-  it("the headline of --preset incident says how often one job ran", () => {
+  it("the headline of a --preset incident run says how many times one job ran without a lock", () => {
     const incident = { ...lockResult(), config: { ...lockResult().config, preset: "incident" } };
     expect(lockRunHeadline(incident)).toContain("Without a lock, one job ran 3 times, and ");
   });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { propertyTableOf } from "../../../../reports/summary/properties.ts";
 
-test("a report's count of tested schedules includes those that did not test the first property", () => {
+test("a report's count of tested schedules is the highest count of any property, not that of the first property", () => {
   const properties = [
     { name: "mutual exclusion", state: "held", tested: { schedules: 78, "contested acquires": 1245 } },
     { name: "ownership", state: "held", tested: { schedules: 75, grants: 591 } },
@@ -11,7 +11,7 @@ test("a report's count of tested schedules includes those that did not test the 
 });
 
 test.each([[["a"]], [["a", "b"]]])(
-  "the property table of an interrupted run of %j does not look like a pass",
+  "an interrupted run's property table has a 'not tested' row, so that it does not look like a pass (locks %j)",
   (arms) => {
     const properties = arms.map((arm) => ({ arm, name: "jobs", state: "held", tested: { jobs: 3 } }));
     const listRows = (status) =>

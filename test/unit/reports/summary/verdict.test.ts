@@ -7,7 +7,7 @@ import { exampleResults } from "../../../fixtures/results/all.ts";
 const spoken = (name: string) => verdictWordingOf(exampleResults[name]?.() as Result);
 
 it.each(Object.keys(exampleResults))(
-  "the verdict of %s does not repeat its status or reason in the headline",
+  "the verdict line of the example result %s does not repeat its status or its reason in the headline",
   (name) => {
     const { word, headline, reason } = spoken(name);
     expect(headline.toLowerCase().startsWith(`${word ?? "-"}:`)).toBe(false);
@@ -15,7 +15,7 @@ it.each(Object.keys(exampleResults))(
   },
 );
 
-it("a verdict adds the reason if the headline lacks it", () => {
+it("a report's verdict line adds the reason for the verdict if the headline does not give it", () => {
   expect(spoken("lock-failed").reason).toBe("1 defect. 1 of 2 locks failed.");
   expect(spoken("lock-unknown").reason).toBeDefined();
   expect(spoken("compare-regressed").reason).toBeDefined();
@@ -25,7 +25,7 @@ it("a matrix in which a lock failed a scenario is reported as finished, not pass
   expect(spoken("matrix").word).toBe("finished");
 });
 
-it("no line break separates a number from its unit or noun", () => {
+it("report text joins a number to its unit or noun with a no-break space", () => {
   expect(withNoBreakSpaces("39.3% of 6 windows (15 → 0), 794 (−21.3%)")).toBe(
     "39.3% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3%)",
   );
