@@ -44,7 +44,7 @@ test("results from another machine replace all earlier results on the benchmark 
 });
 
 test.for([{ detail: true }, { isPeerEarlierBuild: true }, { peer: undefined }])(
-  "the benchmark page omits a measurement with %o",
+  "the benchmark page omits a measurement that is a detail or has no external reference to compare with: %o",
   (more) => {
     expect(write("", "proxy", [figure(1), figure(3, more)]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
   },
@@ -58,7 +58,7 @@ test.for([
   expect(write("", "proxy", [figure(4, more)])).toContain(cells);
 });
 
-test("a benchmark's goal applies to its ratio against the reference, and is marked if it is missed", () => {
+test("the benchmark page checks each ratio to the reference implementation against its goal, and marks a missed goal", () => {
   const figures = [figure(2), figure(2.1), figure(1, { goal: { atLeast: 2 } }), figure(1, { goal: undefined })];
   expect(figures.map(describeGoal)).toEqual(["≤ 2", "≤ 2, **missed**", "≥ 2, **missed**", ""]);
 });

@@ -188,7 +188,7 @@ describe("the Docker image", () => {
 });
 
 describe("the Kubernetes and CI examples", () => {
-  test("the Indexed Job runs one shard per pod, and its shell waits for the harness after a signal", () => {
+  test("the Kubernetes Indexed Job runs one shard per pod, and its shell waits for the harness to exit after a signal", () => {
     const job = parse(read("examples", "indexed-job.yaml"));
     const [container] = job.spec.template.spec.containers;
     const [script] = container.args as [string];

@@ -40,7 +40,7 @@ test("a signal that a wrapper such as timeout or npm repeats immediately counts 
   expect(log).toHaveLength(1);
 });
 
-test("the end of npm's shell does not cut short a shutdown that has begun", () => {
+test("a graceful shutdown continues even if the npm shell that started Holdfast exits", () => {
   const { target } = watched();
   let parent = 7;
   const end = vi.fn();
@@ -64,7 +64,7 @@ test.each([
   ["by npx, in a group of its own", { npm_lifecycle_event: "npx" }, true, false],
   ["by a shell that may end before it", {}, false, false],
 ])(
-  "a command started %s (environment %s, process group leader: %s) exits when its parent dies: %s",
+  "Holdfast exits with its parent only if npm started it in npm's process group (started %s, environment %s, group leader: %s, exits: %s)",
   (_how, environment, leadsGroup, ends) => {
     vi.useFakeTimers();
     onTestFinished(() => void vi.useRealTimers());

@@ -31,7 +31,7 @@ findings:
     reason: no
 `;
 
-test("known findings round-trip, with one entry for all faults of a property", () => {
+test("the known-findings file reads back what was written, and groups a property's findings under one entry whatever their faults", () => {
   const path = fileWith();
   const findings = [
     found(["reset"]),

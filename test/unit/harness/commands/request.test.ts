@@ -33,7 +33,7 @@ test("the rerun command shell-quotes only the arguments that need it", () => {
   expect(shellQuote("")).toBe("''");
 });
 
-test.each(["false", "0", "off"])("the rerun command keeps a flag off if its environment variable was %s", (text) => {
+test.each(["false", "0", "off"])("the rerun command includes --no-control if HARNESS_CONTROL was %s", (text) => {
   const options = resolveOptions(lockOptionTable, [optionSourceFromEnv(lockOptionTable, { HARNESS_CONTROL: text })]);
   expect(replayCommand("lock", lockOptionTable, options)).toBe("npx harness lock --no-control");
 });

@@ -8,7 +8,7 @@ test.each([
   ["searching", { timeMs: 5_000 }, "searching · 300 schedules · 0:06"],
   ["measuring margins", { timeMs: 20_000 }, "measuring margins · 300 schedules · 0:06"],
 ])(
-  "the progress line of the phase %s with the budget %j shows wall-clock time, not CPU time",
+  "a search's progress line shows elapsed wall-clock time, not CPU time (phase %s, budget %j)",
   (phase, budget, line) => {
     expect(formatProgress(toSearchProgressState({ phase, schedules: 300, cpuMs: 10_000, budget }, 6_000))).toBe(line);
   },

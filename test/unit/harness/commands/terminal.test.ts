@@ -28,7 +28,7 @@ describe("the progress line", () => {
     );
   });
 
-  test.each([65_400, 10_000])("the progress line hides its estimate of %i ms once that time has passed", (totalMs) => {
+  test.each([65_400, 10_000])("the progress line hides the estimated total time (%i ms) once the run has exceeded it", (totalMs) => {
     expect(formatProgress({ phase: "notes", elapsedMs: 65_400, totalMs })).toBe("notes · 1:05");
   });
 

@@ -23,7 +23,7 @@ test("a lock option without a value, as in set-nx(retries), is rejected", () => 
   expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is not a valid option; write name=value.');
 });
 
-test("several versions of a built-in CRDT library form one data type, with a package each", () => {
+test("a comma-separated list of CRDT library versions selects one CRDT under test, with one npm package per version", () => {
   const { ref } = findWorkload("crdt", "automerge@2.0.2,automerge@3.5.0", "/");
   expect(ref).toMatchObject({
     name: "automerge@2.0.2,automerge@3.5.0",

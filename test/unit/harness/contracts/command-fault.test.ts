@@ -36,7 +36,7 @@ test.each(listFaultVariants(inLanguage, [1_650]))(
   },
 );
 
-test("a search's fault is printed under its own name, with its --faults equivalent if that differs", () => {
+test("a fault that a search injected is printed by name, followed by the equivalent --faults syntax if that differs", () => {
   expect(["worker-kill", "redis-kill", "lose-reply"].map((name) => nameFault({ name }))).toEqual([
     "worker-kill",
     "redis-kill(emptied=no)",

@@ -30,13 +30,13 @@ test.each([
   },
 );
 
-test("a sync counterexample's diagnosis names every fault that it requires", () => {
+test("the diagnosis of an app's sync failure names every fault that its counterexample needs", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
     "This counterexample requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
   );
 });
 
-test("syncChangesView is suggested only for an application that has a server", () => {
+test("the advice for a sync failure suggests the syncChangesView option only if the app has a server", () => {
   expect(diagnose(failureOf(["add()"]), ["server", "cai"]).fix).toContain("syncChangesView");
   expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).toBeUndefined();
 });
@@ -47,12 +47,12 @@ test.each([
   [["receive", "sync"], ["receive()"]],
   [["yjs"], ["yjs()"]],
   [undefined, []],
-])("divergence advice mentions only the app's own sync functions (syncs by %j, mentions %j)", (syncsBy, named) => {
+])("the advice for diverged replicas names only sync functions that the app defines (app syncs by %j, advice names %j)", (syncsBy, named) => {
   const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
   expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
 });
 
-test("a failure that needs no fault is reported first, even if it is rarer and longer", () => {
+test("among a CRDT's failures, one that needs no fault is reported first, even if it is rarer and has a longer counterexample", () => {
   const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");
   const failures = [failureOf(["add()", "loss"]), failureOf(["add()", "clock"], "VIEW-CHECK"), plain];
   const crdts = [{ name: "notes", schedules: 20, failed: { "SYNC-CHANGED": 9, "VIEW-CHECK": 2 }, failures }];

@@ -79,7 +79,7 @@ test("losing an acknowledged write violates the 'confirmed writes' property rath
 });
 
 test.each([{}, { DIVERGED: 1 }])(
-  "confirmed writes pass only if the server restarted after it had answered a write, with the failures %j",
+  "the check that a sync server keeps acknowledged writes passes only if the server restarted after acknowledging one (other failures: %j)",
   (failed) => {
     const outcomeAfter = (restarts: number) =>
       outcomeOf({

@@ -76,7 +76,7 @@ test(".env files are found in parent folders, subfolders and scripts, but templa
   expect(Object.keys(redirect(project)).sort()).toEqual(["ABOVE", "BELOW", "NAMED", "SHELL_URL", "STAGE"]);
 });
 
-test("an explicitly passed address is not redirected, and its server is allowed", () => {
+test("a server address that the user passes explicitly is not redirected to a test server, and connections to it are allowed", () => {
   const project = projectWith({ ".env": `A=${OWN}\nB=postgres://other.invalid` }, { given: { A: OWN } });
   expect(Object.keys(redirect(project))).toEqual(["B"]);
   expect(findUserServerAddresses(project).flatMap(({ endpoints }) => endpoints)).toEqual(["other.invalid:5432"]);
@@ -104,7 +104,7 @@ test.each([
   ["node --env-file=.env migrate.js", false],
   [". ./venv/bin/activate; alembic upgrade head", false],
 ])(
-  "the npm script %j is rejected for letting a .env file override the test servers' addresses: %s",
+  "an npm script is rejected if it lets a .env file override the test servers' addresses (%j: %s)",
   (migrate, isRefused) => {
     const files = { ".env": `DIRECT_URL=${OWN}`, "package.json": JSON.stringify({ scripts: { migrate } }) };
     const checking = check(projectWith(files, { commands: ["npm run migrate"] }));
@@ -135,7 +135,7 @@ test.each([
   ["npx prisma migrate deploy", "prisma"],
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
-])("in `%s`, the programs reported as able to reach the user's real servers are: %s", (command, names) => {
+])("a warning names the programs in a command that could still reach the user's real servers (`%s`: %s)", (command, names) => {
   expect(warnOfUnisolatedPrograms({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(
     names,
   );

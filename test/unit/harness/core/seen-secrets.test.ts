@@ -27,14 +27,14 @@ test("HTTP cookies and credentials are redacted, but other headers and cookie at
   );
 });
 
-test("a secret's prefix is redacted in text that was truncated earlier", () => {
+test("the start of a secret is redacted even if the text was truncated before the secret became known", () => {
   const shown = redactAndTruncate("made-up-session", 12);
   registerHeaderSecrets([["set-cookie", "id=made-up-session"]]);
   expect(redactSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
   expect(redactSecrets('"id=made-up-" + name')).toBe('"id=***" + name');
 });
 
-test("a secret JSON or form field is redacted even among thousands, and needs no replay variable", () => {
+test("a secret JSON or form field is redacted even among thousands, and is not replaced by a variable in rerun commands", () => {
   registerBodySecrets({ users: [{ name: "ann-1234", password: 'made "up" 1' }] });
   for (let count = 0; count < 20_000; count++)
     registerBodySecrets(new URLSearchParams({ accessToken: `eyJhbGci${count}x` }));

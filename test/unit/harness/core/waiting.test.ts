@@ -42,7 +42,7 @@ test("an abort rejects a pending promise with the signal's reason", async () => 
   await expect(unlessAborted(controller.signal, Promise.resolve(1))).rejects.toThrow("the server died");
 });
 
-test("without an abort, unlessAborted settles like its promise", async () => {
+test("unlessAborted resolves or rejects like the promise that it wraps if the signal is never aborted", async () => {
   const { signal } = new AbortController();
   expect(await unlessAborted(signal, Promise.resolve(7))).toBe(7);
   await expect(unlessAborted(signal, Promise.reject(new Error("no")))).rejects.toThrow("no");
@@ -56,7 +56,7 @@ test("a sleep ends early when aborted, without an error", async () => {
   await sleepUnlessAborted(2 ** 30, controller.signal);
 });
 
-test("a deadline in the past sets no negative timer, about which Node would warn", async ({ onTestFinished }) => {
+test("waiting for a deadline in the past uses a delay of 0, because Node warns about negative timeouts", async ({ onTestFinished }) => {
   const timers = vi.spyOn(globalThis, "setTimeout");
   onTestFinished(() => timers.mockRestore());
   const waits = [

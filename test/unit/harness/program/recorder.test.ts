@@ -4,7 +4,7 @@ import { Recorder } from "../../../../harness/program/record/recorder.ts";
 
 const makeRecorder = () => new Recorder({ plan: {}, round: 1, now: () => 1, activity: new Activity(() => 1) });
 
-test("a reused Idempotency-Key makes the same job's second request harmless, but cancels another job's side effect", () => {
+test("a request with a reused Idempotency-Key is a harmless retry if it comes from the same job, and a lost side effect if it comes from another", () => {
   const recorder = makeRecorder();
   for (const [identity, key] of [
     ["1", "a"],

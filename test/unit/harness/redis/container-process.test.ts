@@ -5,7 +5,7 @@ import { expect, test, vi } from "vitest";
 import { startServerProcess } from "../../../../harness/redis/server-process.ts";
 import { folderForTest } from "../../../support/run-harness.ts";
 
-test("pausing a container in a virtual machine ignores the host's process with the same pid", async () => {
+test("pausing a Redis container that runs in a virtual machine ignores an unrelated host process with the same PID", async () => {
   const folder = folderForTest();
   const engine = join(folder, "engine");
   const script = `#!/bin/sh

@@ -16,7 +16,7 @@ afterAll(async () => {
   await server.stop();
 });
 
-test("the keys and the values agree if a job moves to another key while they are read", async () => {
+test("a snapshot of Redis has consistent keys and values even if a job moves to another key while it is taken", async () => {
   await redis.multi().flushall().rpush("delayed", "job").exec();
   const { keys, values } = await readWithKeyCopies(redis, async () => {
     await redis.rpoplpush("delayed", "active");
@@ -25,7 +25,7 @@ test("the keys and the values agree if a job moves to another key while they are
   expect([[...keys.keys()], values]).toEqual([["0 active"], ["active"]]);
 });
 
-test("reading the keys and values ends even if a client never stops writing", async () => {
+test("taking a snapshot of Redis's keys and values ends even if a client never stops writing", async () => {
   const { values } = await readWithKeyCopies(redis, () => redis.incr("heartbeat"));
   expect(values).toBe(4);
 });

@@ -7,6 +7,6 @@ test.each([
   ["set-nx is gone", "set-nx is gone."],
   ["worker:1 died!", "worker:1 died!"],
   ["only", "Only."],
-])("turning %s into a sentence does not capitalize names", (text, expected) => {
+])("toSentence capitalizes and punctuates a message, but leaves a leading name or URL as it is: %s", (text, expected) => {
   expect(toSentence(text)).toBe(expected);
 });

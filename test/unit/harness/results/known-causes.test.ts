@@ -27,7 +27,7 @@ const failingOpen = (...more) => ({
 const accept = (result, command = result.kind) =>
   toKnownFindingEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));
 
-test("accepting several symptoms of one cause creates one known finding", () => {
+test("accepting findings with one root cause as known adds a single entry to the known findings", () => {
   expect(accept(failingOpen(overlap(["clock", DOWN])))).toMatchObject([
     { property: "valid grant", kind: undefined, cause: NO_KEY, faults: [DOWN] },
   ]);
@@ -39,7 +39,7 @@ test.each([
   ["another kind of fault", overlap(["worker-pause"]), "failed"],
   ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
   ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
-])("known findings and comparisons agree on a run that has an accepted defect and %s", (_, row, status) => {
+])("the known-findings check and harness compare agree on whether a run fails if it has an accepted defect plus %s", (_, row, status) => {
   const head = applyAcceptedFindings(failingOpen(row), accept(failingOpen()));
   expect(head.status).toBe(status);
   expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
@@ -49,7 +49,7 @@ test.each([
   [undefined, [DOWN], 0],
   [undefined, [], 1],
   [[], [], 0],
-])("known-findings entries with the faults %j cover a finding with %j, with %d warnings", (faults, needed, length) => {
+])("a known-findings entry without a list of faults covers any finding, but may get a warning that it is too broad (entry %j, finding %j: %d warnings)", (faults, needed, length) => {
   const entries = ["mutual exclusion", "valid grant"].map((property) => ({
     command: "explore",
     subject: "a",
@@ -66,7 +66,7 @@ test.each([
   [["add()", "clock"], "failed"],
   [["remove()", "restart"], "failed"],
 ])(
-  "after a divergence caused by add() and a restart is accepted, a failure that needs %j gives the status %s",
+  "a known CRDT divergence that needs add() and a restart covers only failures that need both (needs %j: %s)",
   (needs, status) => {
     const diverged = (...all) => ({
       ...failingOpen(),
@@ -86,7 +86,7 @@ test.each([
   [[DOWN], "passed"],
   [["clock"], "failed"],
 ])(
-  "a finding that was accepted for harness lock under the faults %j also applies to harness explore, whose run has %s",
+  "a finding accepted as known for harness lock also covers the same finding in harness explore if the faults match (%j: %s)",
   (faults, status) => {
     const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
     expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status });
@@ -98,7 +98,7 @@ test.each([
   ["the accepted cause without a fault", overlap([]), false],
   ["another cause", overlap([DOWN], "ownership: deleted"), false],
 ])(
-  "the report of a finding with %s notes whether its timeline may show an already accepted failure",
+  "a new finding's report warns that its timeline may show a known failure only if it has that failure's cause under another fault (%s)",
   (_, row, mayShow) => {
     const [{ notes }] = listDefects(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
     expect(notes.join().includes("may show the accepted case")).toBe(mayShow);
@@ -142,7 +142,7 @@ test.each([
   ["reverted", "passed"],
   ["unsent", "failed"],
 ])(
-  "after a divergence caused by a timestamp tie is accepted, a run with a divergence classified as %j has %s",
+  "a known CRDT divergence caused by a timestamp tie also covers a reverted write, but not an unsent one (%j: %s)",
   (fate, status) => {
     const diverged = (harm) => ({
       ...failingOpen(),
@@ -160,7 +160,7 @@ test.each([
   [["job-error"], "failed"],
   [[], "failed"],
 ])(
-  "if an unchecked release is accepted after a worker pause and recurs with the faults %j, the run has %s",
+  "a known finding about a release without an owner check also covers other faults that make a holder lose its lock (faults %j: %s)",
   (faults, status) => {
     const releasing = (kinds) => failingOpen(overlap(kinds, "ownership: deleted"));
     const entries = accept(releasing(["worker-pause"])).map(generalizeTrigger);

@@ -44,7 +44,7 @@ describe("run folder", () => {
     expect(readdirSync(first.path)).toEqual([]);
   });
 
-  test("the symlink latest points to the newest readable run, and a run that never started leaves no folder", () => {
+  test("the `latest` symlink points to the newest run that has a result, and a run that never started leaves no folder", () => {
     const latest = () => readlinkSync(join(out, "latest"));
     const first = createRunFolder({ out, kind: "lock", startedAt });
     expect(latest).toThrow(/ENOENT/);
@@ -84,7 +84,7 @@ describe("run folder", () => {
     expect(serializeResult(early)).not.toMatch(/NaN|Infinity/);
   });
 
-  test("an --out that cannot be written to is refused with the path", () => {
+  test("an unwritable --out folder is rejected with an error that names its path", () => {
     const file = join(out, "file");
     writeFileSync(file, "");
     expect(() => createRunFolder({ out: join(file, "x"), kind: "lock" })).toThrow(UsageError);
@@ -108,7 +108,7 @@ describe("reading results", () => {
     expect(() => parseResult(broken, "r.json")).toThrow(/r\.json cannot be read as a result: status: /);
   });
 
-  test("a newer result format is refused, naming both versions", () => {
+  test("a result file in a newer format is rejected with an error that names both format versions", () => {
     const newer = JSON.stringify({ ...early, schema: "harness.result/2" });
     expect(() => parseResult(newer, "r.json")).toThrow(
       /version 2 of the result format. This version of Holdfast reads up to version 1/,

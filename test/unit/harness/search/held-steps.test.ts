@@ -14,7 +14,7 @@ function holds(bursts, event) {
   return listHeldSteps(commands, [event]).map(({ name, at }) => `${name} ${at.command} ${at.nth}`);
 }
 
-test("the search adds a job while each of a worker's commands or its last reply is delayed, but not during the connection handshake", () => {
+test("to test a job that arrives at a bad moment, the search delays each of a worker's commands and its last reply, but not the connection handshake", () => {
   expect(holds(["INFO LLEN DEL"], "add-job")).toEqual([
     "delay-request LLEN 1",
     "delay-request DEL 1",

@@ -31,19 +31,19 @@ async function campaignOn(turnsOfRunners) {
   return { consumed, used: used.size };
 }
 
-test("an adaptive search runs the same schedules on one runner as on three of different speeds", async () => {
+test("a search that adapts to its results runs the same schedules on one runner process as on three of different speeds", async () => {
   const [one, three] = [await campaignOn([1]), await campaignOn([40, 1, 7])];
   expect(three).toEqual({ consumed: one.consumed, used: 3 });
 });
 
-test("the search pool gives two long tasks to two different runners", async () => {
+test("the search's process pool gives two long tasks to two different runner processes", async () => {
   const [tasks, used] = [[1, 2], []];
   const runners = ["a", "b"].map((name) => async () => used.push(name));
   await runParallelWithOrderedResults(runners, { next: () => tasks.pop(), consume: () => false }, 1);
   expect(used).toEqual(["a", "b"]);
 });
 
-test("a runner that fails to start ends the search with its error", async () => {
+test("a search ends with the error of a runner process that fails to start", async () => {
   const campaign = { next: () => 1, consume: () => false };
   await expect(runParallelWithOrderedResults([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow(
     "no start",
@@ -69,7 +69,7 @@ test("a schedule that throws ends the search with its error, unless the search e
   await expect(runUntil(3)).rejects.toThrow("third");
 });
 
-test("a second runner that fails to start ends the search too, although the first could run all schedules", async () => {
+test("a search ends with an error if its second runner process fails to start, even though the first could run all schedules", async () => {
   let consumed = 0;
   const campaign = { next: () => 1, consume: () => ++consumed === 200 };
   const failing = after(20).then(() => Promise.reject(new Error("no start")));

@@ -76,7 +76,7 @@ test.each([
   expect(errorToViolation(error, "paid once", 5)).toMatchObject({ property: "paid once", message, atMs: 5 });
 });
 
-test("the node:assert wrapper reports each call's source line, except during another property's check, and still throws", () => {
+test("the simulator's wrapper for node:assert records each assertion's source line, except inside another property's check, and still throws on failure", () => {
   const places = [];
   let wantsPlace = true;
   const watched = instrumentAssert(

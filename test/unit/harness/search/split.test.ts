@@ -32,7 +32,7 @@ test.each([2, 4, 5, 20])(
   },
 );
 
-test("once all shards finish, every command has been tested with every fault", () => {
+test("the shards of a split search together test every command with every fault", () => {
   const ran = shardsOf(4).flatMap((shard) => {
     const strategy = new FaultSearchStrategy(1, commands, variants, false, shard);
     return runUntil(strategy, () => strategy.left.commandsLeft.length === 0);
@@ -41,7 +41,7 @@ test("once all shards finish, every command has been tested with every fault", (
     for (const variant of variants) expect(ran).toContain(JSON.stringify({ seed: 1, faults: [{ at, ...variant }] }));
 });
 
-test("the shards' schedule counts add up, and each shard runs the fault-free schedule", () => {
+test("a search's schedule count is divided among its shards, and each shard gets at least the fault-free schedule", () => {
   expect(shardsOf(4).map((shard) => countShardSchedules(10, shard))).toEqual([3, 3, 2, 2]);
   expect(shardsOf(3).map((shard) => countShardSchedules(1, shard))).toEqual([1, 1, 1]);
 });

@@ -37,7 +37,7 @@ test.each([
   expect(chooseFaultDurationsMs(times(over))).toEqual(lengths);
 });
 
-test("the list of fault variants has every fault once before any repeats, and gives durations only to lasting faults", () => {
+test("the search orders its faults so that each kind is tried once before any is varied, and gives durations only to faults that last", () => {
   expect(listFaultVariants(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
     ...[{ name: "worker-kill" }, { name: "worker-clock", ms: 900 }, { name: "partition", ms: 30 }, { name: "reset" }],
     ...[
@@ -50,13 +50,13 @@ test("the list of fault variants has every fault once before any repeats, and gi
     expect(listFaultVariants([name], [30])).toEqual([{ name, ms: 30 }]);
 });
 
-test("the search first tries each fault at each kind of command, and then at the remaining commands in every second schedule", () => {
+test("the search first tries each fault at one command of each kind, and then uses every second schedule for the remaining commands", () => {
   const schedules = drawn(new FaultSearchStrategy(7, commandsNamed("SET", "SET", "DEL"), variants), 8).map(told);
   expect(schedules.slice(0, 4)).toEqual(["reset SET1", "reset DEL1", "worker-stop SET1", "worker-stop DEL1"]);
   expect([schedules[5], schedules[7]]).toEqual(["reset SET2", "worker-stop SET2"]);
 });
 
-test("a command counts as covered once its last fault has run, not once it is scheduled", () => {
+test("the search counts a command as covered once every fault has run at it, not once they are all scheduled", () => {
   const strategy = new FaultSearchStrategy(7, commandsNamed("SET", "SET", "DEL"), [
     ...variants,
     { name: "worker-stop", ms: 30 },
@@ -84,7 +84,7 @@ test("the search injects further faults into code that runs only after a fault, 
   expect(count("SET UNDO-1-")).toBeGreaterThan(count("SET UNDO-1- UNDO-2-"));
 });
 
-test("a code branch is targeted through the schedule and seed that reach it with the fewest faults", () => {
+test("to inject a fault into a code branch, the search starts from the schedule and seed that reach that branch with the fewest faults", () => {
   const strategy = new FaultSearchStrategy(7, commandsNamed("SET"), variants);
   const [{ at }] = commandsNamed("SET");
   for (const [seed, depth] of [
@@ -98,7 +98,7 @@ test("a code branch is targeted through the schedule and seed that reach it with
   expect(new Set(attacks.map(({ seed }) => seed))).toEqual(new Set([2, 4]));
 });
 
-test("the search tries each standard fault at a code branch first, and then random durations from 10 ms up", () => {
+test("at a newly reached code branch, the search first tries each fault with its standard duration, and then with random durations of at least 10 ms", () => {
   const strategy = new FaultSearchStrategy(7, commandsNamed("SET"), variants);
   strategy.learn({ seed: 8, faults: [] }, commandsNamed("UNDO"));
   const faults = drawn(strategy, 400).flatMap(({ seed, faults }) => (seed === 8 ? faults : []));
@@ -152,13 +152,13 @@ test("a search without faults to inject, or without commands to target, varies o
     expect(new Set(drawn(strategy, 20).map(told))).toEqual(new Set([""]));
 });
 
-test("the same seed gives the same schedules, and another seed others", () => {
+test("a fault search generates the same schedules from the same seed, and different ones from another seed", () => {
   const of = (seed) => drawn(new FaultSearchStrategy(seed, commandsNamed("SET", "DEL"), variants), 30).map(told);
   expect(of(1)).toEqual(of(1));
   expect(of(1)).not.toEqual(of(2));
 });
 
-test("the number of tracked code branches is bounded", () => {
+test("a fault search tracks at most 2,000 code branches", () => {
   const many = Array.from({ length: 2_001 }, (_, index) => commandsNamed(`C${index}`)[0]);
   expect(new FaultSearchStrategy(7, many, variants).covered.branches).toBe(2_000);
 });

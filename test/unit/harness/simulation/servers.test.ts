@@ -12,6 +12,6 @@ function delayed(pauseMs: number, keyOf: (nth: number) => string): number {
   }).filter((delayMs) => delayMs > 0).length;
 }
 
-test("simulated Redis throttles only an identical command repeated in a tight loop", () => {
+test("simulated Redis slows down a client only if it repeats an identical command in a tight loop", () => {
   expect([delayed(0, () => "k"), delayed(30, () => "k"), delayed(0, String)]).toEqual([90, 0, 0]);
 });

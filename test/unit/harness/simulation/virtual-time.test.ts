@@ -7,7 +7,7 @@ describe.each([
   ["the queues are emptied after each event", false],
   ["each event is an immediate of its own", true],
 ])("virtual time, when %s", (_, immediates) => {
-  test("runs an event's promises and ticks before the next event", async () => {
+  test("runs the promise and process.nextTick callbacks of one event before the next event", async () => {
     useImmediates(immediates);
     const time = new VirtualTime();
     const seen: string[] = [];
@@ -21,7 +21,7 @@ describe.each([
     expect(seen.indexOf("next event")).toBe(2);
   });
 
-  test("attributes code after an await to the process that started it", async () => {
+  test("attributes the code after an await to the simulated process that started the async function", async () => {
     useImmediates(immediates);
     const time = new VirtualTime();
     const owners: string[] = [];
@@ -37,7 +37,7 @@ describe.each([
   });
 });
 
-test("a simulation without events waits for a module that is still loading", async () => {
+test("virtual time does not end a simulation that has no pending events while real work, such as loading a module, is unfinished", async () => {
   const time = new VirtualTime();
   let isOver = false;
   time.at(1, () => {

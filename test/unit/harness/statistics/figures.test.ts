@@ -11,7 +11,7 @@ test("quantiles are sample values, without interpolation", () => {
   expect(mean([])).toBeNull();
 });
 
-test("a p90 needs 100 values, and a p99 needs 1,000", () => {
+test("a p90 is reported only with at least 100 values, and a p99 only with at least 1,000", () => {
   const upTo = (count: number) => Array.from({ length: count }, (_, index) => index + 1);
   expect([2, 99, 100].map((count) => tailQuantile(upTo(count), 0.9))).toEqual([null, null, 90]);
   expect([2, 999, 1_000].map((count) => tailQuantile(upTo(count), 0.99))).toEqual([null, null, 990]);
@@ -42,7 +42,7 @@ test("the load generator counts a job as late after more than 1 ms, and as dropp
 });
 
 describe("the advice on whether a workload needs a lock", () => {
-  test("lock advice multiplies job time by job rate, in total and for the busiest key", () => {
+  test("the estimate of whether a workload needs a lock multiplies job duration by job rate, in total and for the busiest key", () => {
     const advice = estimateNeedForLock({ jobTimesMs: [40, 60], jobsPerKey: [1, 3], overMs: 40_000 });
     expect(advice.product).toBeCloseTo(0.05 * 0.1, 12);
     expect(advice.productPerKey).toBeCloseTo(0.05 * (2 / 40), 12);
@@ -77,7 +77,7 @@ test("the suggested TTL is 1.5 times the p99.9 job time", () => {
   expect(ttlAdvice([])).toEqual({ jobTimeP999Ms: null, suggestedTtlMs: null });
 });
 
-test("a comparison needs 9 rounds to test 7 metrics, 10 for 14, and 1 for none", () => {
+test("a comparison needs more rounds the more metrics it tests: 9 for 7 metrics, 10 for 14, and 1 for none", () => {
   expect(roundsForComparison(7)).toBe(9);
   expect(roundsForComparison(14)).toBe(10);
   expect(roundsForComparison(0)).toBe(1);

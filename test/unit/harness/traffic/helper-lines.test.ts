@@ -20,6 +20,6 @@ test("a function that always sends the same command is not treated as a query wr
   ]);
 });
 
-test("a library call that sends several commands keeps its source line", () => {
+test("the commands of a single library call, such as MULTI and EXEC, are attributed to that call's own source line", () => {
   expect(linesOf(["MULTI", "a.js:3", "api.js:7"], ["EXEC", "a.js:3", "api.js:7"])).toEqual(["a.js:3", "a.js:3"]);
 });

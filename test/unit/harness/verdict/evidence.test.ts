@@ -6,7 +6,7 @@ import { REQUIRED_EVIDENCE } from "../../../../harness/verdict/needs.ts";
 const named = { name: "it" };
 
 test.each(Object.keys(REQUIRED_EVIDENCE))(
-  "a property of the kind %s passes only if the run exercised everything that it requires",
+  "a property of the kind %s passes only if each of its required coverage counts is above zero",
   (claim) => {
     const units = Object.keys(REQUIRED_EVIDENCE[claim]);
     const all = Object.fromEntries(units.map((unit) => [unit, 1]));
@@ -33,7 +33,7 @@ test("a property with a list of required test cases passes only if each was exer
   expect(decidePassedOrUntested(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
 });
 
-test("only decidePassedOrUntested and the reader of old results can mark a property as passed", () => {
+test("only two modules contain code that marks a property as passed: the coverage check and the reader of old results", () => {
   const makers = readdirSync("harness", { recursive: true }).filter(
     (file) => file.endsWith(".ts") && readFileSync(`harness/${file}`, "utf8").includes('state: "held",'),
   );

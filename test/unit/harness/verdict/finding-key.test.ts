@@ -19,7 +19,7 @@ test.each([
   [{ faults: ["a", "b"] }, { faults: ["a"] }, false],
   [{ faults: ["a"] }, { faults: [] }, false],
   [{ faults: ["a"] }, {}, false],
-])("the known finding %j covers the finding %j: %s", (known, found, expected) => {
+])("a known finding covers a new one with the same property, the same kind if it names one, and all its faults (%j and %j: %s)", (known, found, expected) => {
   expect(coversFinding({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
 });
 
@@ -29,16 +29,16 @@ test.each([
   ["DIVERGED", "LATE-JOINER", "download", false],
   ["DIVERGED", "LATE-JOINER", undefined, false],
   ["CONCURRENT-LOSS", "DIVERGED", "upload", false],
-])("an accepted %s covers a %s whose value also got stuck at the stage %s: %s", (known, found, stage, expected) => {
+])("a known CRDT failure covers one from a related check only if syncing got stuck at the same stage (known %s, found %s, stage %s: %s)", (known, found, stage, expected) => {
   const keyOf = (oracle) => ({ property: oracle, kind: `${oracle}: title`, stage, causes: ["add()"], faults: [] });
   expect(coversFinding(keyOf(known), keyOf(found))).toBe(expected);
 });
 
-test("fault names are sorted and deduplicated", () => {
+test("uniqueFaultNames sorts fault names and removes duplicates", () => {
   expect(uniqueFaultNames([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);
 });
 
-test("a finding's key omits fields that vary between runs", () => {
+test("the key that identifies a finding across runs omits fields that vary between runs, such as its message", () => {
   const key = { property: "p", kind: "k", faults: ["a"] };
   expect(pickFindingKey({ ...key, message: "job 7" } as never)).toEqual(key);
 });

@@ -17,7 +17,7 @@ const commands = Object.values(MODES).flatMap((modes) => modes.map((mode) => `${
 const judging = commandIndex.filter(({ name }) => !WITHOUT_VERDICT.split(" ").includes(name));
 
 test.each(judging)(
-  "every switch and workload option of harness $name is tested with a program that must not pass",
+  "every boolean flag and workload option of harness $name has a test in which a faulty program must not pass",
   async ({ name, load }) => {
     const own = commands.filter((line) => line.startsWith(`${name} `));
     expect(own).not.toEqual([]);

@@ -21,12 +21,12 @@ test("merging property results keeps a violation at any position, with all its f
   expect(mergePropertyResults(attempts)).toEqual([violated("a", "x: 1", "x: 2")]);
 });
 
-test("a merged property passes if any attempt tested it, and its counts are summed", () => {
+test("when results are merged, a property passes if any of them tested it, and its coverage counts are summed", () => {
   const attempts = [notTested("a"), held("a", { rounds: 2 }), held("a", { rounds: 1, schedules: 9 }), notTested("a")];
   expect(mergePropertyResults(attempts)).toEqual([held("a", { rounds: 3, schedules: 9 })]);
 });
 
-test("the properties of different locks are not merged", () => {
+test("merging property results keeps the same property separate for different locks", () => {
   const table = [
     { ...held("a"), arm: "one" },
     { ...notTested("a"), arm: "two" },
@@ -41,7 +41,7 @@ test("merging property results with the same state keeps the first message, and 
   expect(mergePropertyResults([own, violated("a", "x: 1")])).toEqual([{ ...own, findings: ["x: 1"] }]);
 });
 
-test("the schema accepts a full property table, and rejects a property without its required fields", () => {
+test("the result schema accepts a complete list of property results, and rejects a property that lacks its required fields", () => {
   const schema = z.object(verdictSchemaFields);
   const stored = {
     properties: [{ ...held("a"), arm: "one" }, { ...violated("b", "x: 1"), evidence: ["2 > 1"] }, notTested("c")],

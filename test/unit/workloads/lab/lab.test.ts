@@ -12,7 +12,7 @@ function shown(step: PlayedStep | undefined, region: LabRegion): Record<string, 
 
 const both = (step: PlayedStep) => [shown(step, "fra"), shown(step, "cai")];
 
-describe("the CRDT teaching lab", () => {
+describe("the CRDT teaching lab, whose worked examples are called scenes", () => {
   it("scene 1 shows last-writer-wins rows losing two orders and a tag", () => {
     expect(both(last(scene("1")))).toEqual([
       { price: "120", stock: "9", tags: "[new]", updatedAt: "220000 by fra" },
@@ -85,7 +85,7 @@ describe("the CRDT teaching lab", () => {
     expect(outcomes.find(({ policy }) => policy === "consensus")?.cost).toContain("a majority");
   });
 
-  it("finds all scenes of a group by its number, and none for an unknown number", () => {
+  it("selects scenes 5a to 5e by the number 5, and none by an unknown number", () => {
     expect(findScenes("5").map(({ id }) => id)).toEqual(["5a", "5b", "5c", "5d", "5e"]);
     expect(findScenes("7")).toEqual([]);
     expect(findScenes("")).toEqual([]);

@@ -17,7 +17,7 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("the done-marker lock refuses a completed job's key with the reason 'done' for horizonMs", async () => {
+test("the done-marker lock refuses a completed job's key with the reason 'done', and stores a marker that expires after horizonMs", async () => {
   const { token } = granted(await lock.acquire("done", 10_000, unaborted));
   expect(await lock.release("done", token, { done: true })).toEqual({ outcome: "released" });
   expect(await lock.acquire("done", 10_000, unaborted)).toEqual({ outcome: "refused", reason: "done" });

@@ -16,7 +16,7 @@ describe("a lock scenario counts as tested only if its fault hit the intended ca
     ["no command", [], false],
     ["a command of another worker", [hit(1, 410)], false],
     ["a command that the rival sent after its acquire", [hit(2, 500)], false],
-  ])("checked for the lost-reply scenario, when the fault hits %s", (_, hits, expected) => {
+  ])("the lost-reply scenario requires a hit on the second worker's acquire (the fault hits %s)", (_, hits, expected) => {
     const events = [...holder, ...attempt(2, [400, 420]), ...during("reset-after-apply", "", 150, 1_650, { hits })];
     expect(isReached("lost-reply", "hit an acquire", events)).toBe(expected);
   });
@@ -26,7 +26,7 @@ describe("a lock scenario counts as tested only if its fault hit the intended ca
     ["no command", [], false],
     ["only the release", [hit(1, 1_805)], false],
     ["unknown commands, in the history of an earlier release", undefined, true],
-  ])("checked for the lost-renewals scenario, when the fault hits %s", (_, hits, expected) => {
+  ])("the lost-renewals scenario requires a hit on a renewal (the fault hits %s)", (_, hits, expected) => {
     const held = execution({ worker: 1, acquire: [0, 10], release: [1_800, 1_810] });
     const events = [...held, ...during("error-reply", "client:1", 30, 1_930, { hits })];
     expect(isReached("lost-renewals", "hit a renewal", events)).toBe(expected);
@@ -36,7 +36,7 @@ describe("a lock scenario counts as tested only if its fault hit the intended ca
     ["a script that was hit", "EVALSHA sha 1 k1", 300, [hit(1, 300)], true],
     ["a script that was sent after the fault", "EVALSHA sha 1 k1", 1_200, [], false],
     ["no script", "WATCH k1", 300, [], true],
-  ])("checked for the failed-release scenario, when the release uses %s", (_, command, atMs, hits, expected) => {
+  ])("the failed-release scenario requires a hit on the release's Lua script, if there is one (the release uses %s)", (_, command, atMs, hits, expected) => {
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], release: [210, 1_300] }),
       sent(1, atMs, command),

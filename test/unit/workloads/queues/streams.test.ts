@@ -26,7 +26,7 @@ const context = (consumer: string): QueueContext => ({
   concurrency: 2,
 });
 
-test("the Redis Streams queue redelivers a job after its visibility timeout, and look() then returns false for the first delivery", async () => {
+test("the Redis Streams queue redelivers a job after its visibility timeout, and then reports the first delivery as stale", async () => {
   const producer = streams.createProducer(context("0"));
   closing.push(producer);
   await producer.setup();

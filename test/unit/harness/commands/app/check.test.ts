@@ -3,7 +3,7 @@ import { validateAppOptions } from "../../../../../harness/commands/app/check.ts
 import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
-test("virtual time refuses a program that does not run on Node", async () => {
+test("harness app --virtual rejects a program that does not run on Node", async () => {
   const options = resolveOptions(appOptionTable, [
     optionSourceFromFlags({ virtual: ["true"], effect: ["sent (\\S+)"] }),
   ]);

@@ -15,7 +15,7 @@ const named = (name: string, more: Partial<MicroBenchmark> = {}): MicroBenchmark
   ...more,
 });
 
-test("benchmarks are interleaved and closed, and batches are timed per operation", async () => {
+test("harness bench interleaves its benchmarks, reports the time per operation, and cleans up each benchmark at the end", async () => {
   const seen: string[] = [];
   const closed: string[] = [];
   const fixed = (name: string, tookMs: number, ratioTo?: string) =>

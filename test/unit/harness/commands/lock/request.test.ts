@@ -23,7 +23,7 @@ test("the default lock run is planned to take no longer than 90 s", async () => 
   expect(plannedMs).toBeLessThanOrEqual(90_000);
 });
 
-test("the default faults need no extra permission on an external Redis server", async () => {
+test("harness lock's default faults are allowed on an external Redis server, but an explicit Redis pause is rejected", async () => {
   const { plan } = await request({ redis: ["redis://127.0.0.1:1"] });
   const names = plan.rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
   expect(names).toEqual(expect.arrayContaining(["partition", "worker-stop"]));
@@ -32,7 +32,7 @@ test("the default faults need no extra permission on an external Redis server", 
   );
 });
 
-test("--sweep keys runs one acquire loop per worker, and no extra failure scenarios", async () => {
+test("harness lock --sweep keys plans one acquire loop per worker, and no extra failure scenarios", async () => {
   const { sweep, searchedLocks, replay } = await request({ sweep: ["keys=8,1"] });
   const plan = sweep!.planOf({ ...sweep!.first, value: 8 });
   expect(sweep!.first.value).toBe(1);
@@ -41,7 +41,7 @@ test("--sweep keys runs one acquire loop per worker, and no extra failure scenar
   expect(replay).toBe("npx harness lock --sweep keys=8,1 --seed 1");
 });
 
-test("--sweep rate has one no-lock baseline and no faults, and begins at the given rate", async () => {
+test("harness lock --sweep rate plans one no-lock baseline and no faults, and begins at the given rate", async () => {
   const { plan } = await request({ sweep: ["rate"], rate: ["100/s"] });
   expect(plan.arms.map(({ name }) => name)).toEqual(["none", "set-nx"]);
   expect(plan.rounds.map(({ arrivals, faults }) => [arrivals.length, faults.length])).toEqual([

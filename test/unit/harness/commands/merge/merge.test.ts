@@ -42,7 +42,7 @@ test("a run can be merged through a symbolic link", () => {
   expect(sources("shards/latest")).toEqual(["shards/latest"]);
 });
 
-test("merge ignores a run's copy, but keeps a different run with the same id", () => {
+test("harness merge ignores a copy of a run's folder, but keeps a different run with the same id", () => {
   for (const name of ["latest", "converge-1"]) {
     cpSync(join(cwd, "shards/converge-1"), join(cwd, "parts/a", name), { recursive: true });
   }

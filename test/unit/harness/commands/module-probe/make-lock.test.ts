@@ -28,7 +28,7 @@ test.each([
   expect(await make(createLock)).toEqual({ flaw });
 });
 
-test("a lock library may put its own key prefix before the run's prefix", async () => {
+test("test-loading a lock module accepts a lock that puts its own prefix before Holdfast's Redis key prefix", async () => {
   const redisKeys = (keyPrefix: string) => (key: string) => [{ node: 1, db: 0, key: `mutex:${keyPrefix}${key}` }];
   const made = await make(({ keyPrefix }: LockContext) => ({ ...lock, redisKeys: redisKeys(keyPrefix) }));
   expect(made.flaw).toBeUndefined();
@@ -70,6 +70,6 @@ test("test-loading a lock module does not reject a lock whose close() hangs", as
   expect((await make(() => ({ ...lock, close: () => new Promise(() => {}) }))).flaw).toBeUndefined();
 });
 
-test("tryMakingLock ignores a module without createLock", async () => {
+test("test-loading a lock module reports no error if the module does not export createLock", async () => {
   expect(await tryMakingLock({}, "my.ts", {})).toEqual({});
 });

@@ -9,19 +9,19 @@ import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-re
 const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
 const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: NO_BASELINE_MESSAGE, findings: [] };
 
-test("a replay's headline names the replayed defect", () => {
+test("the headline of harness replay names the replayed defect, even if the run has other findings", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
   expect(verdictWordingOf(putReplayedDefectFirst({ ...unknown, status: "failed", findings }, defect)).headline).toMatch(
     /^1\) A worker deleted/,
   );
 });
 
-test("a replay's verdict does not ask for a baseline, but keeps other reasons for UNKNOWN", () => {
+test("replaying a lock defect is not reported as UNKNOWN for lack of a no-lock baseline, but other reasons for UNKNOWN are kept", () => {
   expect(putReplayedDefectFirst(unknown, defect).statusReason).not.toContain("baseline");
   expect(putReplayedDefectFirst({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
 });
 
-test("a rerun is not suggested if the lock never sent the fault's trigger command", () => {
+test("harness replay does not suggest trying again if the lock never sent the command that triggers the fault", () => {
   const plan = { rounds: [{ faults: [{ id: "f1", trigger: { kind: "on", event: "command" } }] }] };
   const said = (injectedAtMs: number | null) =>
     describeDefectReplay(

@@ -21,7 +21,7 @@ test("ReplicaCopies caches a replica's exported messages between merge law check
   expect(runTask(copies.full(runTask(copies.copy(0))))).not.toBeUndefined();
 });
 
-test("ReplicaCopies.copyAfter reuses a copy once, and only for the same replica and message", () => {
+test("a cached copy of a replica that has received a message is reused once, and only for the same replica and message", () => {
   const copies = copiesOfWorld();
   const message = runTask(copies.full(copies.original(0)));
   const copy = runTask(copies.copyAfter(1, message));

@@ -8,7 +8,7 @@ const fields: Field[] = [
   { name: "sets", type: "set", conflict: "add-wins", keys: ["tags"], elements: ["x", "y", "é"] },
 ];
 
-test("the first set of keys that CRDT schedules draw from has only each field's first key and element", () => {
+test("CRDT schedule generation starts with a minimal key set: only the first key and element of each field", () => {
   const { groups, cells } = makePool({ fields }, 0);
   expect(groups.map(({ label }) => label)).toEqual(["fields.a", "total", "sets.tags"]);
   expect(cells.map(({ element }) => element)).toEqual(["", "", "x"]);
@@ -29,7 +29,7 @@ test("the sets of keys that CRDT schedules draw from are small, and together cov
   expect(elements).toEqual(new Set(["", "x", "y", "é"]));
 });
 
-test("CRDT schedule generation marks inherited property names such as __proto__ as not plain keys", () => {
+test("CRDT schedule generation flags keys such as __proto__ that are unsafe as plain object properties", () => {
   const pools = Array.from({ length: POOL_COUNT }, (_, number) => makePool({ fields }, number));
   for (const { groups } of pools) for (const { key, plainKey } of groups) expect(plainKey).toBe(key !== "__proto__");
 });

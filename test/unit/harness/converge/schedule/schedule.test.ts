@@ -54,7 +54,7 @@ describe("generated CRDT schedules", () => {
     expect([...kinds].sort()).toEqual([KIND.operation, KIND.send, KIND.deliver].sort());
   });
 
-  test("sometimes include a read-only region that is finally restored from an early backup", () => {
+  test("sometimes include a region that never writes, and is restored from an early backup in the last step", () => {
     const generator = new Generator({ ...options, regions: [2] });
     const readers = Array.from({ length: 200 }, (_, index) => {
       const events = eventsOf(generator.generate(index));

@@ -59,7 +59,7 @@ const run = (adapter: CrdtAdapter, steps: RecordedStep[], more: Partial<Recordin
     ...more,
   });
 
-test("a counterexample names the intended receiver even if export() throws", () => {
+test("a CRDT counterexample's send step names the receiving replica even if the sender's export() throws", () => {
   const throwing = log(() => ({
     export() {
       throw new Error("no");
@@ -85,7 +85,7 @@ test("the deep checks report INPUT-MUTATED when a CRDT's apply() mutates its ope
   });
 });
 
-test("a replica whose state member is not a function is rejected as a setup error", () => {
+test("a CRDT replica whose `state` is not a function is rejected as a setup error", () => {
   expect(() =>
     run(
       log(() => ({ state: {} })),
@@ -94,14 +94,14 @@ test("a replica whose state member is not a function is rejected as a setup erro
   ).toThrow(/^a replica's `state` must be a function, but it is \{\}/);
 });
 
-test("a message that is still rejected in the final sync fails as REFUSED, with its error code", () => {
+test("a CRDT fails as REFUSED, with its error code, if a replica still rejects a message in the final sync", () => {
   const refusing = log((_, id) => (id === "cai" ? { receive: () => "GAP" } : {}));
   const { oracle, actual, steps, failedAt } = run(refusing, [add("fra", 1)]);
   expect({ oracle, actual }).toEqual({ oracle: "REFUSED", actual: "cai refuses it: GAP" });
   expect(steps[failedAt]).toMatchObject({ kind: "exchange", region: 1 });
 });
 
-test("a counter that shows 0 after +1 and -2 is reported as counting +1 twice, not as losing both updates", () => {
+test("a CRDT counter that shows 0 after +1 and -2 is diagnosed as counting +1 twice, not as losing both updates", () => {
   const counting = log((correct, id) => ({
     value: () => (id === "cai" ? { stock: 0 } : correct.value()),
   }));
@@ -109,7 +109,7 @@ test("a counter that shows 0 after +1 and -2 is reported as counting +1 twice, n
   expect(found).toMatchObject({ oracle: "DOUBLE-COUNT", expected: "stock is -1", actual: "0" });
 });
 
-test("a failure in the final sync lists the merges in order and names the wrong replica", () => {
+test("a CRDT failure in the final sync lists the merges in order, and names the replica with the wrong value", () => {
   const deaf = log((correct, id) => ({
     receive: (theirs) => (id === "iad" && "cai/1" in theirs ? undefined : correct.receive(theirs)),
   }));

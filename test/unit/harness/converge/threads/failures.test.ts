@@ -73,7 +73,7 @@ const some = [
 ] as const;
 
 describe("reporting a CRDT search's failures", () => {
-  test("shrinks all of them without a time limit, starting with the first of each kind", async () => {
+  test("shrinks every failure if there is no time limit, starting with the first of each kind", async () => {
     const calls: Call[] = [];
     const result = await reportFailures(await pool(), failures(some, calls));
     expect(calls.map(({ what, index, untilMs }) => [what, index, untilMs])).toEqual(
@@ -101,7 +101,7 @@ describe("reporting a CRDT search's failures", () => {
     expect(other?.counterexample.actual).toContain("it failed by B");
   });
 
-  test("suspects module state if a failure does not reproduce in a new thread", async () => {
+  test("blames state shared through the CRDT's module if a failure does not reproduce in a new thread", async () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
     const failure: ScriptedFailure = {
       oracle: "A",
@@ -120,7 +120,7 @@ describe("reporting a CRDT search's failures", () => {
     expect(one?.counterexample.recording).toBeUndefined();
   });
 
-  test("a counterexample is kept if a signal stops the thread that confirms it", async () => {
+  test("a CRDT counterexample is kept if a signal stops the thread that is rerunning it for confirmation", async () => {
     const shrunk = { ...told("A", 3), recording: { steps: [] } };
     const stopped = new BrokenThread("was stopped", { index: 1, event: 0, schedule: [] }, true);
     const failure = { oracle: "A", index: 1, eventsBefore: 9, shrink: async () => shrunk };
@@ -187,7 +187,7 @@ describe("reporting a CRDT search's failures", () => {
     expect(await reportFailures(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
   });
 
-  test("lets each shrink use all the remaining time", async () => {
+  test("lets the shrinking of each failure use all the remaining time", async () => {
     const calls: Call[] = [];
     const untilMs = absoluteNowMs() + 60_000;
     await reportFailures(await pool(), failures(some, calls), { untilMs });
@@ -219,14 +219,14 @@ describe("reporting a CRDT search's failures", () => {
     expect((await reportFailures(await pool(), list)).map(({ index }) => index)).toEqual([2, 4, 1, 3]);
   });
 
-  test("shrinks only the first of each kind, for at most a second, after an interruption", async () => {
+  test("shrinks only the first failure of each kind, for at most a second, if the search was interrupted", async () => {
     const calls: Call[] = [];
     await reportFailures(await pool(), failures(some, calls), { signal: AbortSignal.abort() });
     expect(calls.filter(({ what }) => what === "shrink").map(({ index }) => index)).toEqual([1, 9]);
     expect(calls[0]!.untilMs! - absoluteNowMs()).toBeLessThanOrEqual(1_000);
   });
 
-  test("stops shrinking immediately when interrupted, and reports the rest unshrunk", async () => {
+  test("stops shrinking immediately when interrupted, and reports the remaining failures unshrunk", async () => {
     const calls: Call[] = [];
     const controller = new AbortController();
     const list = failures(some, calls, () => controller.abort());
@@ -278,7 +278,7 @@ test.each([
   [true, [1, 3]],
   [false, [1]],
 ])(
-  "after the deadline, a CRDT failure with a new cause is still shrunk only if the run has known findings (%s)",
+  "after the deadline, a CRDT failure with another cause is still shrunk only if the user has accepted some failures as known (%s)",
   async (hasKnownFindings, expected) => {
     const needing = (index, fault, lacks) => {
       const describeIt = async () => ({ ...told("A", index), needs: [fault] });

@@ -40,7 +40,7 @@ test("shrinking makes its minimum number of attempts even if its deadline has pa
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
 });
 
-test("a long schedule's failure can still be shrunk after that schedule's time limit has passed", async () => {
+test("a failure in a long CRDT schedule can be shrunk even after the time limit for running that schedule has passed", async () => {
   const adapter = await loadAdapter("broken/merge-by-sum");
   const chunks = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 60, mode: "fuzz" });
   let first = 0;

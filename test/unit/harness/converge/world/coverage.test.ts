@@ -14,7 +14,7 @@ test("a counter CRDT's coverage goals exclude timestamp ties, removes and clock 
   for (const key of ["tie", "concurrentRemove", "driftRefusal", "collectedSome"]) expect(met).not.toContain(key);
 });
 
-test("a document CRDT's coverage goals include timestamp ties and clock drift but no missed deltas, and forwarding only with three regions", () => {
+test("the situations that a search must cover for a document CRDT include timestamp ties and clock drift, and forwarded messages only with three regions", () => {
   const adapter = document({}) as ConstructorParameters<typeof World>[0];
   expect(possible(adapter)).toEqual(
     expect.arrayContaining(["tie", "concurrentRemove", "driftRefusal", "forwardedAgain"]),

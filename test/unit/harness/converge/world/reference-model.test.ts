@@ -65,7 +65,7 @@ describe("the reference model of what each replica has seen", () => {
     expect(truth.knows(1, second)).toBe(true);
   });
 
-  test("drops buffered operations on forgetPending", () => {
+  test("discards a replica's buffered operations when forgetPending is called", () => {
     const truth = make();
     write(truth, 0);
     const second = write(truth, 0);

@@ -69,7 +69,7 @@ test("sync clients pass if they upload only their own changes and get the others
   expect(run(engine(false, true)).found.counts).toEqual({});
 });
 
-test("a server restart tests confirmed writes only if a client has received the response to its write", () => {
+test("a sync server's restart tests the durability of acknowledged writes only if a client had already received an acknowledgement", () => {
   const countRestarts = (ops: number) => {
     const chunks = new ChunkRunner(engine(false) as CrdtAdapter, { seed: 1, regions: 2, ops, mode: "fuzz" });
     const { events, sometimes } = chunks.run({ first: 2_001, stride: 2, count: 200 }).coverage;
@@ -231,7 +231,7 @@ function rowReplica({ id }: ReplicaContext<Rows>, saved: Rows): Replica<Rows, Ro
   };
 }
 
-test("a client that lost its data is not blamed for rows missing from a delta computed for its earlier state", () => {
+test("a sync client that lost its data is not blamed for rows missing from a response that was computed before the loss", () => {
   const set = (region: "cai" | "iad", value: number): RecordedStep => ({
     event: "operation",
     region,

@@ -44,7 +44,7 @@ describe("parsePs", () => {
 });
 
 // The way through `ps` is that of macOS and the BSDs; procps answers to the same options.
-describe.each(["linux", "darwin"] as const)("identify, as on %s", (platform) => {
+describe.each(["linux", "darwin"] as const)("identifying a process by its PID and start time on %s", (platform) => {
   it.runIf(process.platform === "linux" || process.platform === platform)(
     "the start time distinguishes processes with the same PID",
     async () => {

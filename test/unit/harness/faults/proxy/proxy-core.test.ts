@@ -28,7 +28,7 @@ describe("matching a proxy fault's targets", () => {
     expect(aimedAt(["other", "other-cache"]).appliesTo({ source: "other", node: "cache" })).toBe(false);
   });
 
-  it("appliesToAllOf is true only if the whole node is targeted", () => {
+  it("reports a node as entirely affected only if the fault targets the node itself or everything, not just some of its clients", () => {
     expect(aimedAt([]).appliesToAllOf("node:1")).toBe(true);
     expect(aimedAt(["node:1"]).appliesToAllOf("node:1")).toBe(true);
     expect(aimedAt(["client:1-node:1", "client:1"]).appliesToAllOf("node:1")).toBe(false);

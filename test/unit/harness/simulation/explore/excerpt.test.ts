@@ -75,7 +75,7 @@ test.each([
 test.each([
   ["POST a-1/seat", "409"],
   ["BLPOP jobs 0", "[jobs 1]"],
-])("a timeline excerpt shows the reply to the waiting call %s after the command that caused it", (text, reply) => {
+])("a timeline excerpt shows the reply to the blocking call %s after the command that unblocked it", (text, reply) => {
   const request = [sent(100, text, "test"), answer(100, text, reply, "test")];
   expect(shown(request)).toEqual([`${text} → ${reply}`]);
   expect(shown([request[0], ...asked(100, "RPUSH jobs 1", "1"), request[1]])).toEqual([
@@ -156,11 +156,11 @@ test.each([
   ["a command of its process", sent(5, "GET n")],
   ["another process", entry(5, "b-1", "output", "read")],
   ["a later moment", entry(6, "a-1", "output", "waited")],
-])("a timeline does not move a faulted command ahead of an earlier event (%s)", (_, earlier) => {
+])("a timeline does not move the command that a fault hit ahead of an earlier event (%s)", (_, earlier) => {
   expect(terminated(earlier)).toEqual([earlier.text, "INCR n"]);
 });
 
-test("a scenario's excerpt shows a slow reply with its request, unless a shown step came in between", () => {
+test("a scenario's timeline excerpt shows a slow reply on its request's line, unless another displayed step came in between", () => {
   const post = "POST mail.example/send";
   const request = (atMs, process) => ({ ...sent(atMs, post, process), touches: ["mail.example"] });
   const subjects = { harmed: ["mail.example"], written: [] };

@@ -103,7 +103,7 @@ test.each([
   },
 );
 
-test("a simulation's own options apply unless the search overrides them", async () => {
+test("the options that a simulation declares, such as its faults, apply unless the caller of the search overrides them", async () => {
   const own = () => ({ options: { schedules: 9, faults: ["reset"] } });
   expect(await searched(own)).toMatchObject({ schedules: 9, covered: { faults: ["reset"] } });
   expect(await searched(own, { schedules: 5, faults: ["lose-reply"] })).toMatchObject({
@@ -147,7 +147,7 @@ test("a violation without faults ends a simulation search immediately, and the o
   expect(told).toEqual([broken().violation]);
 });
 
-test("a search pauses a worker past a key's TTL, and shortens the pause only while the same property fails", async () => {
+test("a simulation search finds a bug by pausing a worker past a key's TTL, and shrinks the pause only while the same property still fails", async () => {
   const { verdict, confirmed, doubts } = await searched(({ faults }) => {
     const pause = faults.find(({ name }) => name === "worker-stop");
     if (pause?.ms < 1_000 && pause.ms > 30) return broken("another");
@@ -310,7 +310,7 @@ describe("a simulated violation that does not reproduce in a fresh process", () 
     expect(doubts).toEqual({ "paid once": expect.stringContaining(reason) });
   });
 
-  test("is discarded if it came from simulated processes sharing loaded packages, and the search restarts without sharing them", async () => {
+  test("is discarded if it was caused by simulated processes sharing loaded npm packages, and the search restarts without sharing them", async () => {
     const result = await searched((schedule, { isFresh }) => !isFresh && has(schedule, "reset") && broken());
     expect(result).toMatchObject({ verdict: "passed", schedules: 201 });
   });
@@ -351,7 +351,7 @@ describe("a simulation search that found no violation", () => {
     },
   );
 
-  test("still finds a bug that was hidden by sharing packages between processes", async () => {
+  test("goes on to find a bug that was hidden because the simulated processes shared loaded npm packages", async () => {
     const { verdict } = await searched(
       (schedule, { isFresh }) => isFresh && { shape: 2, ...(has(schedule, "reset") && broken()) },
     );

@@ -20,7 +20,7 @@ test.each([
   expect(run(script)).toBe(result);
 });
 
-test("rerunning a Lua script sends each command once, and branches on the new replies", () => {
+test("each run of a Lua script in simulated Redis sends each command once, and branches on the replies of that run", () => {
   const script = `redis.call("INCR", "runs")
     if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end
     return redis.call("PTTL", KEYS[1])`;

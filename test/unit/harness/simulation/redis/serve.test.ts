@@ -72,7 +72,7 @@ test("simulated Redis demoted to a replica rejects writes, reports its role, and
   expect(await redis.set("k", "c", "NX")).toBe("OK");
 });
 
-test("simulated Redis returns an error for an unsupported command, and lists it in gaps", async () => {
+test("simulated Redis returns an error for an unsupported command, and records that command as not simulated", async () => {
   const { served, redis } = await start();
   await expect(redis.geoadd("places", 1, 2, "here")).rejects.toThrow("the simulated Redis lacks GEOADD");
   expect([served.gaps, await redis.ping()]).toEqual([["GEOADD"], "PONG"]);

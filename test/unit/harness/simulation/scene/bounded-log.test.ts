@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { BoundedLog } from "../../../../../harness/simulation/scene/bounded-log.ts";
 
 test.each(["before", "after"])(
-  "a full BoundedLog drops entries, and reports the loss if it is read %s it overflows",
+  "a size-limited log (BoundedLog) drops entries once it is full, and reports the loss if it is read %s it overflows",
   (when) => {
     const lacksEntries = vi.fn();
     const log = new BoundedLog(lacksEntries);

@@ -30,7 +30,7 @@ test.each([
 test.each([
   ["5.9.2", false],
   ["6.0.3", true],
-])("with TypeScript %s, esModuleInterop and strict default to %s", (version, isOn) => {
+])("the simulator defaults esModuleInterop and strict as the project's TypeScript version does (%s: %s)", (version, isOn) => {
   const folder = writeProject({
     "node_modules/typescript/package.json": JSON.stringify({ version }),
     "tsconfig.json": '{ "compilerOptions": { "module": "commonjs" } }',
@@ -42,7 +42,7 @@ test.each([
   ["app/a.ts", "source.ts"],
   ["app/a.js", "node_modules/shop/index.js"],
   ["app/excluded.ts", "node_modules/shop/index.js"],
-])("with `paths` in a referenced config, %s imports %s", (from, file) => {
+])("a `paths` alias in a referenced tsconfig applies only to the files that it includes (%s imports %s)", (from, file) => {
   const server = { include: ["app"], exclude: ["app/excluded.ts"], references: [{ path: "." }] };
   const folder = writeProject({
     "tsconfig.json": '{ "files": [], "references": [{ "path": "./missing" }, { "path": "./server.json" }] }',

@@ -6,7 +6,7 @@ it.each([
   { keepsKeys: true, oracle: "VANISHED" },
   { keepsKeys: false, oracle: "" },
 ])(
-  "a Yjs key that disappears before its new value arrives is reported as VANISHED only with the keepsKeys option ($keepsKeys)",
+  "a Yjs map key that disappears until its new value arrives is a failure (VANISHED) only with the keepsKeys option ($keepsKeys)",
   async ({ keepsKeys, oracle }) => {
     const set = (region: string, value: number) =>
       ({ event: "operation", region, kind: "set", field: "map", key: "a", value }) as const;

@@ -57,7 +57,7 @@ describe("the bounded counter", () => {
     expect(boundedCounterValue(mergeBoundedCounters(sold, start))).toBe(0);
   });
 
-  it("counts a transfer once, however often it arrives", () => {
+  it("counts a transfer of allotted share between regions once, however often it is merged", () => {
     const start = increase(emptyBoundedCounter(), "fra", 3);
     const given = transferRights(start, "fra", "cai", 2);
     const received = mergeBoundedCounters(mergeBoundedCounters(start, given), given);

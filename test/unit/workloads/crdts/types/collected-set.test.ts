@@ -25,7 +25,7 @@ function exchange(states: CollectedSet[]): CollectedSet[] {
 }
 
 describe("the set CRDT with tombstone garbage collection", () => {
-  it("keeps a tombstone until every region has seen it, then drops it with its add", () => {
+  it("keeps a removed element's tombstone until every region has seen it, and then drops both the tombstone and the element", () => {
     let states = [addToCollectedSet(emptyCollectedSet(), "cai", "x"), emptyCollectedSet(), emptyCollectedSet()];
     states = exchange(states);
     states[0] = removeFromCollectedSet(states[0] as CollectedSet, "cai", "x");

@@ -30,7 +30,7 @@ describe("the document CRDT", () => {
     expect({ ...view(mergeDocuments(cairo, frankfurt)) }).toEqual(expected);
   });
 
-  it("merges a key that only one side has, whatever its name", () => {
+  it("keeps a key that only one of two merged documents has, whatever the key's name", () => {
     for (const name of KEYS) {
       const document = addToCounterOf(setField(emptyDocument(), name, name, at(1, "fra")), `${name}#`, "fra", 2);
       for (const merged of [mergeDocuments(emptyDocument(), document), mergeDocuments(document, emptyDocument())]) {
@@ -44,7 +44,7 @@ describe("the document CRDT", () => {
     }
   });
 
-  it("leaves deleted fields out of the view, and keeps undefined in it", () => {
+  it("omits deleted fields from its visible value, but keeps fields that are set to undefined", () => {
     const document = setField(deleteField(mug(), "price", at(2000, "fra")), "note", undefined, at(2001, "fra"));
     expect(Object.keys(view(document))).toEqual(["note", "stock", "tags"]);
   });

@@ -73,7 +73,7 @@ describe("the hybrid logical clock", () => {
     expect(driftMs({ l: 0, c: 0, node: "cai" }, 1e12)).toBeLessThan(0);
   });
 
-  it("issues no old timestamp after a restart", () => {
+  it("issues only later timestamps after a restart from its saved state, even if the wall clock has gone back", () => {
     const issued = new HybridLogicalClock({ node: "fra", clock: { now: () => 5000 } }).now();
     const after = new HybridLogicalClock({
       node: "fra",

@@ -21,7 +21,7 @@ import {
 const version = (entries: Record<string, number>) => mapOf(Object.entries(entries));
 
 describe("version vectors", () => {
-  it("count a region's operations", () => {
+  it("number each region's operations consecutively, and record which of them have been seen", () => {
     const first = nextTag(emptyVersion(), "fra");
     expect(first).toEqual({ region: "fra", sequence: 1 });
     const one = withTag(emptyVersion(), first);

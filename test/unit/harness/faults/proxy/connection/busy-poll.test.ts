@@ -40,7 +40,7 @@ test("the proxy busy-polls for 60 us after forwarding bytes, then sleeps", () =>
   expect(turnsUntilAsleep()).toBe(6);
 });
 
-test("BusyPoll.awaitsReply is true for 60 us after a request, and false after a reply", () => {
+test("the proxy's busy-polling expects a reply for 60 us after a request, and none after a reply", () => {
   const { poll, sleep } = eventLoop();
   expect(poll.awaitsReply).toBe(false);
   poll.passed("requests");

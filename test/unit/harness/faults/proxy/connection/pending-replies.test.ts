@@ -54,7 +54,7 @@ describe("matching Redis replies to pending commands", () => {
     expect(receive("+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n+PONG\r\n")).toEqual(["MULTI", "SET a 1", "EXEC", "PING"]);
   });
 
-  it("attributes the EXEC reply to the whole transaction with keepsRequests", () => {
+  it("attributes the EXEC reply to all commands of the transaction if the keepsRequests option is set", () => {
     const pending = new PendingReplies({ keepsRequests: true });
     const requests = new RequestFramer((frame) => pending.expect(commandKind(frame), frame));
     const answered: unknown[] = [];
@@ -64,7 +64,7 @@ describe("matching Redis replies to pending commands", () => {
     expect(answered).toEqual([[["GET", "a"]], undefined, undefined, [["MULTI"], ["DEL", "a"], ["EXEC"]], [["PING"]]]);
   });
 
-  it("expects nothing while CLIENT REPLY is OFF, and one reply less after SKIP", () => {
+  it("expects no replies after CLIENT REPLY OFF, and none for the command after CLIENT REPLY SKIP", () => {
     const { send, receive } = conversation();
     send("CLIENT REPLY OFF", "SET a 1", "SET b 1", "CLIENT REPLY ON", "PING");
     expect(receive("+OK\r\n+PONG\r\n")).toEqual(["CLIENT REPLY ON", "PING"]);

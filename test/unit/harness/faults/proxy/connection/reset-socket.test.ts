@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { resetSocket } from "../../../../../../harness/faults/proxy/connection/reset-socket.ts";
 
-test("a reset ends a connection over a Unix socket, which has no RST", async () => {
+test("the proxy's connection reset also closes a Unix socket, which cannot send a TCP RST", async () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-reset-"));
   const path = join(folder, "s.sock");
   const server = createServer().listen(path);

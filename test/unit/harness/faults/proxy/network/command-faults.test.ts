@@ -53,7 +53,7 @@ test("a lock renewal sent to five Redis nodes counts once", () => {
   expect(seen.filter(Boolean)).toHaveLength(1);
 });
 
-test("a fault on the first command skips Holdfast's own timing PING, but not the user's PING", () => {
+test("a fault that targets the first command ignores the PING with which Holdfast measures latency, but not a PING from the user's code", () => {
   const { command } = errorReply.prepare({ nth: 1, probability: 1, error: "OOM" })({ random: () => 0 });
   const isHit = (words: string[]) =>
     command(new Command(Buffer.from(encodeRequest(words)), new KnownScripts())) !== undefined;
