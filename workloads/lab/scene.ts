@@ -60,7 +60,7 @@ export interface Scene<State = unknown> {
 export interface RegionSnapshot {
   readonly wallMs: number;
   readonly lines: readonly Line[];
-  /** The labels of the lines that changed in this step. */
+  /** Which `lines` of the region's displayed state changed in this step, by their labels. */
   readonly changed: readonly string[];
   /** Whether the region's wall clock changed in this step. */
   readonly clockMoved: boolean;

@@ -49,7 +49,7 @@ function lastNameOf(node: AnyNode): unknown {
   return nameOf(node.type === "MemberExpression" ? node.property : node);
 }
 
-/** Follows `export default crdt` to the value in `const crdt = ...`, or to the import whose default export it is. */
+/** Follows `export default crdt` to the value in `const crdt = ...`, or to the statement `import crdt from ...`. */
 function resolveValue(node: AnyNode, statements: readonly AnyNode[]): AnyNode {
   if (node.type === "MemberExpression" && nameOf(node.property) === "default")
     return resolveValue(node.object, statements);

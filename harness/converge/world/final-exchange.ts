@@ -150,8 +150,8 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
 }
 
 /**
- * Syncs until a round's outcome repeats an earlier one. With a server, the outcome includes the messages, because a page of
- * overwritten writes changes no value. Peer messages are ignored, because their timestamps may differ forever.
+ * Syncs until a round repeats an earlier one. With a server, messages are compared as well as values: a paginated sync makes progress
+ * even if one page holds only overwritten writes. Peer messages are ignored, because their timestamps may differ forever.
  */
 function* exchangeUntilIdle(world: World): Task<void> {
   const { mail, truth, regions, hasServer } = world;

@@ -53,7 +53,7 @@ export class ReferenceModel {
    * had when it responded.
    */
   private readonly confirmed: Int32Array;
-  /** A bit set per region of the operations that it may have received, because messages can carry more than required. */
+  /** For each region, a bit set of the operations that it may have received. A message can carry more operations than it must. */
   readonly possible: Int32Array;
   /**
    * A bit set of the operations whose causal predecessors are not exactly known, because their region had gaps or uncertain

@@ -158,7 +158,7 @@ function classifyByJob(
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
-  // If no entry names the failed job, the program uses other job ids than ours, so discard the matches as coincidences.
+  // If no timeline entry names the failed job, the program has its own job ids. Entries that seem to name other jobs are coincidences.
   return [...sorted.values()].includes("own") ? sorted : new Map();
 }
 

@@ -33,7 +33,7 @@ const ABORTING_FAULTS: readonly CommandFaultName[] = [
 /** A resource that a schedule leaked, and that the fault-free run did not. */
 export interface LeakedResource {
   subject: string;
-  /** The first schedule that caused the leak, or a later one with fewer faults. */
+  /** The first schedule that leaked this resource, or a later one with fewer faults. */
   schedule: FaultSchedule;
 }
 

@@ -45,7 +45,7 @@ export const asStage = <Value>(work: () => Value): Value => inSimulation.run(fal
 /** Runs `work` as the user's simulation code, with the API restrictions that `asStage` had lifted. */
 export const asSimulation = <Value>(work: () => Value): Value => inSimulation.run(true, work);
 
-/** Wraps an object so that its methods run unrestricted, through `asStage`, even when the user's code calls them. */
+/** Wraps an object so that its methods may use the APIs that a simulation's code may not, even when that code calls them. */
 export const withOwnWork = <Stage extends object>(stage: Stage): Stage =>
   new Proxy(stage, {
     get(target, name) {

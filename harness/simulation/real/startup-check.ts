@@ -16,8 +16,8 @@ const LATE_CRASH_MS = 2_000;
 const WORK_WITHIN_MS = 10_000;
 
 /**
- * Returns a function to poll for whether the program works on real processes. That function returns undefined until the outcome is
- * known.
+ * Returns a function to poll for whether the user's program starts correctly as a real process. That function returns undefined
+ * until the outcome is known.
  */
 export function watchStartupCheck(scene: Scene, tryOut: StartupCheck): () => StartupCheckResult | undefined {
   const { stage, switchboard, exits, traffic } = scene;

@@ -30,7 +30,7 @@ test("the README, tutorial and guides total at most 12,000 words, with at least 
   expect(sum(forNewcomers, (path) => read(path).match(/^```/gm).length / 2)).toBeGreaterThanOrEqual(words / 100);
 });
 
-test("all pages outside the reference have at most 25,000 words", () => {
+test("the pages outside docs/reference have at most 25,000 words in total", () => {
   expect(sum([...pagesIn("."), ...pagesIn("docs"), ...guides], countWords)).toBeLessThanOrEqual(25_000);
 });
 

@@ -218,7 +218,7 @@ describe("checking a queue's delivery guarantee against recorded events", () => 
     expect(results.map(({ first }) => first.message.includes("without being logged"))).toEqual([true, false, false]);
   });
 
-  test("tolerates a duplicate job after a failover loses writes, unless the user requested that fault", () => {
+  test("tolerates a duplicate job after a failover loses writes, unless the user chose the failover with --faults", () => {
     const story = "1 0 adds 7;; 2 1 does 7;; 5 0 fault redis-failover node:1 10;; 30 2 does 7";
     expect(judge(story)).toMatchObject({
       verdict: "passed",
@@ -525,7 +525,7 @@ describe("the report's list of assumptions that changed the verdict", () => {
     expect(assumed(paused)).toEqual(["failed"]);
   });
 
-  test("says that a side effect with an unknown job name was not counted for a lost job", () => {
+  test("reports its assumption that a side effect with an unknown job name does not belong to the lost job", () => {
     const story = `${probed(400)};; 20 0 adds 7;; 150 2 does undefined`;
     expect(judge(story).first?.message).toMatch(/^Job 7 was accepted and never done/);
     expect(judge(story).assumptions).toEqual([
