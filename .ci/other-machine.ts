@@ -2,7 +2,16 @@
 //   other-machine.ts mac [ARGUMENT...]   `npm test` with one loopback address and a linked temporary folder, as on macOS
 //   other-machine.ts                     the tests that look for Redis, with one on the PATH only if this machine has none
 import { execFileSync, spawnSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findRedis } from "../harness/redis/find.ts";

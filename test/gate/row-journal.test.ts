@@ -96,21 +96,24 @@ test.each([
     2,
   ],
   ["empty all schemas", `${EMPTY_ALL_SCHEMAS}; FILL`, 2],
-])("restoring a PostgreSQL checkpoint gives the right rows even if the user's test fixtures %s", async (_, fixture, rows) => {
-  const data = await openData(`${SHELF}; ${fill(0, rows)}`);
-  const checkpoints = [await data.makeCheckpoint()];
-  for (const jars of [1, 2]) {
-    await query(fixture.replace("FILL", fill(jars, rows)));
-    checkpoints.push(await data.makeCheckpoint());
-  }
-  for (const jars of [1, 0, 2]) {
-    expect(await data.restore(checkpoints[jars])).toEqual(RESTORED);
-    expect(await read("select jars, count(*)::int from shelf group by 1")).toBe(
-      JSON.stringify([{ jars, count: rows }]),
-    );
-    await query(fill(9, 1));
-  }
-});
+])(
+  "restoring a PostgreSQL checkpoint gives the right rows even if the user's test fixtures %s",
+  async (_, fixture, rows) => {
+    const data = await openData(`${SHELF}; ${fill(0, rows)}`);
+    const checkpoints = [await data.makeCheckpoint()];
+    for (const jars of [1, 2]) {
+      await query(fixture.replace("FILL", fill(jars, rows)));
+      checkpoints.push(await data.makeCheckpoint());
+    }
+    for (const jars of [1, 0, 2]) {
+      expect(await data.restore(checkpoints[jars])).toEqual(RESTORED);
+      expect(await read("select jars, count(*)::int from shelf group by 1")).toBe(
+        JSON.stringify([{ jars, count: rows }]),
+      );
+      await query(fill(9, 1));
+    }
+  },
+);
 
 const UNSEEN =
   "update pg_trigger set tgenabled = 'D' where tgname = 'holdfast_rows'; update pg_class set relname = relname where relname = 'shelf'";

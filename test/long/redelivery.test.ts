@@ -97,16 +97,13 @@ describe("delivering a queued job twice", () => {
   test.each([
     ["is ignored as the queue's event log if it is also written when a job is enqueued", "insert or update", 0],
     ["counts as the job's side effect if it is written only when the job finishes", "delete", 1],
-  ])(
-    "a table that a trigger on the queue table writes to %s",
-    async (_, events, expected) => {
-      const trigger = `create table history (event text);
+  ])("a table that a trigger on the queue table writes to %s", async (_, events, expected) => {
+    const trigger = `create table history (event text);
 create function note() returns trigger language plpgsql as $$ begin insert into history values (tg_op); return null; end $$;
 create trigger note after ${events} on jobs for each row execute function note();`;
-      const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
-      expect(exitCode, said).toBe(expected);
-    },
-  );
+    const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
+    expect(exitCode, said).toBe(expected);
+  });
 
   test.each([
     ["STYLE=adds", 1],
@@ -168,10 +165,13 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=nothing", [], "The job changed no row"],
     ["QUEUE=elsewhere", ["--start-within", "20s"], "No worker took the job, which is waiting in letters"],
     ["STYLE=check", ["--workers", "1"], "No second worker took the job"],
-  ])("is UNKNOWN if the job changes no row, or if no worker or only one takes it (%s %j)", async (variables, flags, reason) => {
-    const { exitCode, said } = await run(variables, [...ONLY, ...flags, ...WORKER]);
-    expect([exitCode, said]).toEqual([2, expect.stringContaining(reason)]);
-  });
+  ])(
+    "is UNKNOWN if the job changes no row, or if no worker or only one takes it (%s %j)",
+    async (variables, flags, reason) => {
+      const { exitCode, said } = await run(variables, [...ONLY, ...flags, ...WORKER]);
+      expect([exitCode, said]).toEqual([2, expect.stringContaining(reason)]);
+    },
+  );
 
   test.each([
     ["STYLE=rest-after-claim REST_MS=4000", "twice in labels"],

@@ -36,8 +36,8 @@ export interface CandidateEvent {
 /**
  * Which events the exhaustive search combines.
  * - `standard`: one key and element per field, increments by 1, clock jumps in both directions within and beyond the drift limit, the
- * first message format with and without serialization, restarts, garbage collection, deliveries, duplicates and forwarding.
- * - `full`: also a second key and element, decrements, deletions, every message format, message loss, total data loss and partitions.
+ * first message encoding with and without serialization, restarts, garbage collection, deliveries, duplicates and forwarding.
+ * - `full`: also a second key and element, decrements, deletions, every encoding, message loss, total data loss and partitions.
  */
 export type AlphabetSize = "standard" | "full";
 

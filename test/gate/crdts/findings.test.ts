@@ -22,16 +22,19 @@ describe("automerge 3.5", () => {
   it.each([
     ["a number", 1, 2, 1],
     ["a text", "a", "c", "ca"],
-  ])("shows a stale value after merging a key's deletion with a concurrent write to that key (the value is %s)", (_, first, second, stale) => {
-    const a = set(set(replica("01"), "other", 0), "key", first);
-    const b = remove(automerge.merge(replica("02"), a), "key");
-    const c = automerge.merge(set(replica("03"), "key", second), b);
-    const merged = automerge.merge(automerge.clone(a, { actor: "04" }), c);
-    expect(automerge.getHeads(merged)).toEqual(automerge.getHeads(c));
-    expect(c.map.key).toBe(second);
-    expect(automerge.load<Content>(automerge.save(merged)).map.key).toBe(second);
-    expect(merged.map.key).toBe(stale);
-  });
+  ])(
+    "shows a stale value after merging a key's deletion with a concurrent write to that key (the value is %s)",
+    (_, first, second, stale) => {
+      const a = set(set(replica("01"), "other", 0), "key", first);
+      const b = remove(automerge.merge(replica("02"), a), "key");
+      const c = automerge.merge(set(replica("03"), "key", second), b);
+      const merged = automerge.merge(automerge.clone(a, { actor: "04" }), c);
+      expect(automerge.getHeads(merged)).toEqual(automerge.getHeads(c));
+      expect(c.map.key).toBe(second);
+      expect(automerge.load<Content>(automerge.save(merged)).map.key).toBe(second);
+      expect(merged.map.key).toBe(stale);
+    },
+  );
 
   it("ignores a write of the current value, so a concurrent deletion wins", () => {
     const a = set(replica("01"), "key", true);

@@ -240,7 +240,13 @@ describe("in a simulated Node process", () => {
       [{ code: 0 }],
       2,
     ],
-    ["that calls process.abort() ends only its own process", 'process.once("message", () => process.abort())', "send(1)", [{ signal: "SIGABRT" }], 2],
+    [
+      "that calls process.abort() ends only its own process",
+      'process.once("message", () => process.abort())',
+      "send(1)",
+      [{ signal: "SIGABRT" }],
+      2,
+    ],
     [
       "stays exited even if it catches the exception from process.exit() and aborts, as NestJS does",
       'process.once("message", () => { try { process.exit(0); } catch { process.abort(); } })',

@@ -84,11 +84,14 @@ describe("matching a cron job's side effects to its scheduled runs", () => {
     [[], 200, "unavoidable"],
     [[1], 200, undefined],
     [[1, 2], 199, undefined],
-  ])("if the workers %j are down until time %i, a missed run is marked as unavoidable only if no worker was available (expected: %s)", (workers, endNs, excuse) => {
-    const ledger = readUnits({ 100: "x" }, [{ workers, startNs: 150, endNs }]);
-    const trials = [{ id: 1, fault: "worker-kill", startNs: 150, isComplete: true, stalls: [] }];
-    expect(checkDeliveryGuarantee({ ledger, trials }, "exactly-once").harms).toMatchObject([
-      { kind: "lost", units: [{ name: "200" }], excuse },
-    ]);
-  });
+  ])(
+    "if the workers %j are down until time %i, a missed run is marked as unavoidable only if no worker was available (expected: %s)",
+    (workers, endNs, excuse) => {
+      const ledger = readUnits({ 100: "x" }, [{ workers, startNs: 150, endNs }]);
+      const trials = [{ id: 1, fault: "worker-kill", startNs: 150, isComplete: true, stalls: [] }];
+      expect(checkDeliveryGuarantee({ ledger, trials }, "exactly-once").harms).toMatchObject([
+        { kind: "lost", units: [{ name: "200" }], excuse },
+      ]);
+    },
+  );
 });

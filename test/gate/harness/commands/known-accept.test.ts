@@ -40,12 +40,15 @@ test.each([
   [["reset", "reset"], [["reset"]]],
   [["reset", null], [[]]],
   [[null, "reset"], [[]]],
-])("harness accept turns findings with the faults %j into known-findings entries with the faults %j, and adds nothing when repeated", async (faults, expected) => {
-  const { accept, readFaults } = storedRun(withFaults(...faults));
-  expect(await accept()).toMatch(/^Added \d known finding.*Add a reason for each finding/s);
-  expect(await accept()).toContain("has no new finding");
-  expect(readFaults()).toEqual(expected);
-});
+])(
+  "harness accept turns findings with the faults %j into known-findings entries with the faults %j, and adds nothing when repeated",
+  async (faults, expected) => {
+    const { accept, readFaults } = storedRun(withFaults(...faults));
+    expect(await accept()).toMatch(/^Added \d known finding.*Add a reason for each finding/s);
+    expect(await accept()).toContain("has no new finding");
+    expect(readFaults()).toEqual(expected);
+  },
+);
 
 test("harness accept --defect accepts one defect by its number, and lists the defects if the number is wrong", async () => {
   const result = withFaults("reset", "refuse");

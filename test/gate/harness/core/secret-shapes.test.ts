@@ -86,13 +86,16 @@ test("an environment secret is redacted, and its variable name is not reused", (
   expect(option.shellCommand(["sk_live_1234", "sk_test_1234x"])).toBe(`"$STRIPE_KEY" "\${STRIPE_KEY_2}x"`);
 });
 
-test.each(["sk_test_1234", "test"])("two environment variables with the same secret value %s are each redacted under their own name", (value) => {
-  const words = [`MAIL_KEY=${value}`, `SMS_TOKEN=${value}`];
-  secrets.registerArgumentSecrets(words, "env");
-  expect(option.shellCommand(words)).toBe(`"MAIL_KEY=$MAIL_KEY" "SMS_TOKEN=$SMS_TOKEN"`);
-  const stored = secrets.withSecretPlaceholders({ MAIL_KEY: value, SMS_TOKEN: value });
-  expect(stored).toEqual({ MAIL_KEY: "{secret:MAIL_KEY}", SMS_TOKEN: "{secret:SMS_TOKEN}" });
-});
+test.each(["sk_test_1234", "test"])(
+  "two environment variables with the same secret value %s are each redacted under their own name",
+  (value) => {
+    const words = [`MAIL_KEY=${value}`, `SMS_TOKEN=${value}`];
+    secrets.registerArgumentSecrets(words, "env");
+    expect(option.shellCommand(words)).toBe(`"MAIL_KEY=$MAIL_KEY" "SMS_TOKEN=$SMS_TOKEN"`);
+    const stored = secrets.withSecretPlaceholders({ MAIL_KEY: value, SMS_TOKEN: value });
+    expect(stored).toEqual({ MAIL_KEY: "{secret:MAIL_KEY}", SMS_TOKEN: "{secret:SMS_TOKEN}" });
+  },
+);
 
 test("a secret in --env is printed as the variable of the same name if that holds it, or else as the variable that it was copied from", () => {
   vi.stubEnv("MAIL_KEY", "sk_test_1234");

@@ -29,10 +29,13 @@ test.each([
   [{ acquire: { sleepMs: 0.02 } }, []],
   [{ acquire: { sleepMs: 0.2 }, disturbedShare: 0.9 }, ["acquire.sleep"]],
   [{ slower: 20, disturbedShare: 0.9 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
-])("if the head lock run differs from the base run by %j, a comparison reports regressions in the metrics %j", (head, expected) => {
-  const result = compareResultSchema.parse(judge({}, head));
-  expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
-});
+])(
+  "if the head lock run differs from the base run by %j, a comparison reports regressions in the metrics %j",
+  (head, expected) => {
+    const result = compareResultSchema.parse(judge({}, head));
+    expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
+  },
+);
 
 test.each([
   [2, 5, "passed"],

@@ -21,9 +21,12 @@ test.each([
   ["a file that has changed", run(1, "./f.yaml", stop(1)), run(2, "./f.yaml", stop(1, "3s")), true],
   ["other faults", run(1, "article", stop(1)), run(2, "none", "none"), true],
   ["targets that the user chose", run(1, stop(1), stop(1)), run(2, stop(2), stop(2)), true],
-])("harness compare accepts runs with different seeds only if their faults differ by nothing but random choices (case: %s)", (_, base, head, isRefused) => {
-  expect(explainWhyNotComparable(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
-});
+])(
+  "harness compare accepts runs with different seeds only if their faults differ by nothing but random choices (case: %s)",
+  (_, base, head, isRefused) => {
+    expect(explainWhyNotComparable(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
+  },
+);
 
 test("seed-dependent metrics are listed as not tested only if the seeds differ", () => {
   const older = { hasReference: false };

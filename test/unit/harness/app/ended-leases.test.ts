@@ -58,9 +58,12 @@ describe("a Redis command on a lock whose lease has expired", () => {
     [false, "others read it", [grant, "10 2 b GET lock"]],
     [false, "the holder polls it", [grant, "10 1 a GET lock"]],
     [false, "the read confirms a new grant", [grant, "599 1 a SET lock 8e4b0d3f NX PX 500"]],
-  ])("counts as an owner token check only if it is the holder's sole GET of the key (%s if %s)", (checked, _, lines) => {
-    expect(readSteps([...lines, "600 1 a GET lock"]).at(-1)).toMatchObject({ step: "found expired", checked });
-  });
+  ])(
+    "counts as an owner token check only if it is the holder's sole GET of the key (%s if %s)",
+    (checked, _, lines) => {
+      expect(readSteps([...lines, "600 1 a GET lock"]).at(-1)).toMatchObject({ step: "found expired", checked });
+    },
+  );
 });
 
 /** Job `n` begins at `n` times 10 s, under a lease of 1 s. */

@@ -41,19 +41,25 @@ describe("stopping a worker with SIGTERM, as a deploy does", () => {
     ['111 1 is exited {"signal":"SIGTERM"};; 900 2 does 7', 1],
     ['111 1 is exited {"code":0};; 900 2 does 7', 0],
     ['500 1 does 7;; 510 1 is exited {"signal":"SIGTERM"}', 0],
-  ])("gives a warning for a job without a lock only if the signal kills the worker mid-job (events '%s': %i warnings)", (end, warnings) => {
-    const aimed = '110 0 mark aimed {"fault":"f110","heldSinceNs":1e8,"inJob":true}';
-    const story = `1 0 adds 7;; 110 0 fault worker-terminate worker:1;; ${aimed};; 110 1 is stopping;; ${end}`;
-    expect(judge(story).warnings).toHaveLength(warnings);
-  });
+  ])(
+    "gives a warning for a job without a lock only if the signal kills the worker mid-job (events '%s': %i warnings)",
+    (end, warnings) => {
+      const aimed = '110 0 mark aimed {"fault":"f110","heldSinceNs":1e8,"inJob":true}';
+      const story = `1 0 adds 7;; 110 0 fault worker-terminate worker:1;; ${aimed};; 110 1 is stopping;; ${end}`;
+      expect(judge(story).warnings).toHaveLength(warnings);
+    },
+  );
 
   test.each([
     ["is exited", "violated"],
     ['is killed {"ignoredSigterm":true}', "held"],
-  ])("violates at-least-once if its job runs again, unless the worker had to be killed (worker %s: %s)", (end, state) => {
-    const { states } = judge(`${told};; 150 1 does 7;; 900 1 ${end};; ${takeOver}`, { guarantee: "at-least-once" });
-    expect(states["at least once"]).toBe(state);
-  });
+  ])(
+    "violates at-least-once if its job runs again, unless the worker had to be killed (worker %s: %s)",
+    (end, state) => {
+      const { states } = judge(`${told};; 150 1 does 7;; 900 1 ${end};; ${takeOver}`, { guarantee: "at-least-once" });
+      expect(states["at least once"]).toBe(state);
+    },
+  );
 });
 
 describe("a job that ran twice", () => {

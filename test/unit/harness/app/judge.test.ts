@@ -84,10 +84,13 @@ test("if no cron job was due after a fault, the recovery message says so instead
 test.each([
   [1, "not tested"],
   [2, "violated"],
-])("if a kill may have suppressed one job's log line, only a second missing line proves a lost job (%i missing: %s)", (missing, state) => {
-  const units = Array.from({ length: missing }, () => unit(50, []));
-  expect(judge({ units, trial: { unloggedJobs: 1 } }).guarantee.state).toBe(state);
-});
+])(
+  "if a kill may have suppressed one job's log line, only a second missing line proves a lost job (%i missing: %s)",
+  (missing, state) => {
+    const units = Array.from({ length: missing }, () => unit(50, []));
+    expect(judge({ units, trial: { unloggedJobs: 1 } }).guarantee.state).toBe(state);
+  },
+);
 
 test("each property of a passing app run counts the jobs, faults or checks that tested it", () => {
   const units = [unit(50, [60]), unit(50, [], refused)];
@@ -480,12 +483,15 @@ describe("the verdict on crashes, --check and other properties of an app run", (
     ["no crash", 150, {}, { losesWrites: true }, "incident"],
     ["check", 150, {}, { losesWrites: true }, "incident: lost writes"],
     ["check", 150, {}, {}, "incident"],
-  ])("tolerates a failure only if it is unavoidable or its fault excuses it (property '%s' at %i ms, failure %j, fault %j)", ([property, ms, more, trial, harm]) => {
-    const judgement = judge({ incidentProperties, incidents: [incident(property, ms, more)], trial });
-    expect(judgement.harms).toEqual([harm]);
-    expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
-    expect(judgement.property(property).state).toBe(harm === "incident" ? "violated" : "held");
-  });
+  ])(
+    "tolerates a failure only if it is unavoidable or its fault excuses it (property '%s' at %i ms, failure %j, fault %j)",
+    ([property, ms, more, trial, harm]) => {
+      const judgement = judge({ incidentProperties, incidents: [incident(property, ms, more)], trial });
+      expect(judgement.harms).toEqual([harm]);
+      expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
+      expect(judgement.property(property).state).toBe(harm === "incident" ? "violated" : "held");
+    },
+  );
 
   test("groups a property's failures into one finding, and its tolerated failures into another", () => {
     const incidents = [incident("check", 50), incident("check", 150), incident("check", 60)];

@@ -150,9 +150,12 @@ test("after a command with an unknown effect on a lock's key, lock detection ign
 test.each([
   [1, 0],
   [2, 1],
-])("a late release ends a worker's hold on a lock only if that worker sent it (sent by worker %i: worker 1 holds %i locks)", (worker, locks) => {
-  const activity = new Activity(() => 0, new Set(["lock"]));
-  activity.noteLockStep({ step: "granted", key: "lock", worker: 1 }, 1);
-  activity.noteLockStep({ step: "too late", key: "lock", worker }, 1);
-  expect(activity.heldLocks()).toHaveLength(locks);
-});
+])(
+  "a late release ends a worker's hold on a lock only if that worker sent it (sent by worker %i: worker 1 holds %i locks)",
+  (worker, locks) => {
+    const activity = new Activity(() => 0, new Set(["lock"]));
+    activity.noteLockStep({ step: "granted", key: "lock", worker: 1 }, 1);
+    activity.noteLockStep({ step: "too late", key: "lock", worker }, 1);
+    expect(activity.heldLocks()).toHaveLength(locks);
+  },
+);

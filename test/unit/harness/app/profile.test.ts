@@ -102,9 +102,12 @@ test.each([
   [100, { jobs: 4, holdMs: 2_000 }],
   [2_000, { jobs: 2, holdMs: 2_000 }],
   [20_000, undefined],
-])("the graceful shutdown test queues fewer jobs before SIGTERM the longer they take (jobs of %d ms: %j)", (jobMs, backlog) => {
-  expect(chooseBacklogSize({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
-});
+])(
+  "the graceful shutdown test queues fewer jobs before SIGTERM the longer they take (jobs of %d ms: %j)",
+  (jobMs, backlog) => {
+    expect(chooseBacklogSize({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
+  },
+);
 
 test("profiling detects a counter that has no TTL between its first INCR and a separate EXPIRE", () => {
   expect(

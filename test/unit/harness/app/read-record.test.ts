@@ -67,14 +67,17 @@ test.each([
 test.each([
   [{ "1.1": 2 }, 1],
   [{ "1.1": 1, "1.2": 1, "2.1": 1 }, 0],
-])("a killed worker's acknowledged jobs that lack a log line are counted (acknowledgements per process %j, one log line: %i jobs)", (byProcess, expected) => {
-  const story = [
-    planned({ fault: "worker-kill" }),
-    "50 0 adds 7;; 90 1 does 7;; 100 0 fault worker-kill worker:1",
-    `200 0 mark acknowledged ${JSON.stringify({ byProcess })}`,
-  ];
-  expect(read([story.join(";;")]).trials[1].unloggedJobs).toBe(expected);
-});
+])(
+  "a killed worker's acknowledged jobs that lack a log line are counted (acknowledgements per process %j, one log line: %i jobs)",
+  (byProcess, expected) => {
+    const story = [
+      planned({ fault: "worker-kill" }),
+      "50 0 adds 7;; 90 1 does 7;; 100 0 fault worker-kill worker:1",
+      `200 0 mark acknowledged ${JSON.stringify({ byProcess })}`,
+    ];
+    expect(read([story.join(";;")]).trials[1].unloggedJobs).toBe(expected);
+  },
+);
 
 test.each([
   [false, 0],
@@ -122,18 +125,24 @@ describe("when one round of an app run tests several faults", () => {
     ["150 1 does 7;; 160 3 does 7", 1],
     ["50 1 does 7;; 60 3 does 7", 2],
     ["100 2 locks lock:7 1000;; 150 2 does 7;; 200 2 is killed;; 1200 4 locks lock:7 1000;; 1250 4 does 7", 3],
-  ])("a duplicate job is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (events '%s': fault %d)", (story, trial) => {
-    expect(shared(`1 0 adds 7;; ${story}`).ledger.at(-1).trial).toBe(trial);
-  });
+  ])(
+    "a duplicate job is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (events '%s': fault %d)",
+    (story, trial) => {
+      expect(shared(`1 0 adds 7;; ${story}`).ledger.at(-1).trial).toBe(trial);
+    },
+  );
 
   test.each([
     ["100 1", 1],
     ["99 1", 2],
     ["400 2", 3],
     ["400 0", 2],
-  ])("a crash is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (time and worker '%s': fault %d)", (at, trial) => {
-    expect(shared(`${at} is crashed {"code":1}`).incidents).toMatchObject([{ trial }]);
-  });
+  ])(
+    "a crash is attributed to the fault that had hit its worker, or else to the first that is not a graceful shutdown (time and worker '%s': fault %d)",
+    (at, trial) => {
+      expect(shared(`${at} is crashed {"code":1}`).incidents).toMatchObject([{ trial }]);
+    },
+  );
 });
 
 test("if one round tests several faults, each fault's result lists only its own injections", () => {
@@ -296,10 +305,13 @@ describe("reading crashes, late responses and other failures from an app run's e
     ["worker-stop worker:2 9", false],
     ["worker-terminate worker:1 9", false],
     ["reset worker:1 9", false],
-  ])("treats a worker's late response as unavoidable only if Holdfast paused that worker (fault %s: %s)", (fault, isUnavoidable) => {
-    const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
-    expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
-  });
+  ])(
+    "treats a worker's late response as unavoidable only if Holdfast paused that worker (fault %s: %s)",
+    (fault, isUnavoidable) => {
+      const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
+      expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
+    },
+  );
 });
 
 test.each(["1 0 mark load-start", "1 1 does 7", step("crash")])(

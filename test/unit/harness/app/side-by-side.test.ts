@@ -124,15 +124,18 @@ describe.runIf(process.platform === "linux")("the number of test rounds that run
     [1, "--effect-command", { plan: { effects: { in: "command" } } }],
     [1, "fixed Redis port", { profile: { isProducerProxied: true } }],
     [1, "skips jobs that it has seen", { profile: { skipsKnownJobs: true } }],
-  ])("depends on the memory, CPUs and shared state that the program needs (%i rounds, reason '%s', given %j)", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
-    const usual = { profile: {}, topology: "single", rounds: 12 };
-    const measured = { memoryMb: 300, cores: 0.1, ...footprint };
-    const { lanes, reason = "" } = chooseParallelism(
-      { ...usual, ...needs, plan: { work: {}, ...needs.plan }, footprint: measured },
-      { cores: 2, freeMb },
-    );
-    expect([lanes, reason]).toEqual([expected, expect.stringContaining(why)]);
-  });
+  ])(
+    "depends on the memory, CPUs and shared state that the program needs (%i rounds, reason '%s', given %j)",
+    ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
+      const usual = { profile: {}, topology: "single", rounds: 12 };
+      const measured = { memoryMb: 300, cores: 0.1, ...footprint };
+      const { lanes, reason = "" } = chooseParallelism(
+        { ...usual, ...needs, plan: { work: {}, ...needs.plan }, footprint: measured },
+        { cores: 2, freeMb },
+      );
+      expect([lanes, reason]).toEqual([expected, expect.stringContaining(why)]);
+    },
+  );
 });
 
 test("faults are tested in this order: worker kills and pauses, the Redis outage, and the others (longest first in a parallel run)", () => {
@@ -151,10 +154,13 @@ test("the estimated remaining time is never shorter than the longest round, howe
 test.each([
   [2_000, false],
   [200_000, true],
-])("the remaining time of an app run is unknown once a round has far overrun its 8 s estimate (after %i ms: %s)", (elapsedMs, expected) => {
-  const rounds = [{ step: { lastsMs: 8_000 }, beganMs: performance.now() - elapsedMs }];
-  expect(estimateRemainingMs(rounds, { lanes: 1, batchMs: 0 }) === Infinity).toBe(expected);
-});
+])(
+  "the remaining time of an app run is unknown once a round has far overrun its 8 s estimate (after %i ms: %s)",
+  (elapsedMs, expected) => {
+    const rounds = [{ step: { lastsMs: 8_000 }, beganMs: performance.now() - elapsedMs }];
+    expect(estimateRemainingMs(rounds, { lanes: 1, batchMs: 0 }) === Infinity).toBe(expected);
+  },
+);
 
 test("an app run with a slow producer command prints a notice of its expected length, even if that is under ten minutes", () => {
   const steps = Array.from({ length: 12 }, () => ({ lastsMs: 18_000 }));

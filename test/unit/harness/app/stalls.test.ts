@@ -73,18 +73,21 @@ test.each([
   [{ writtenNs: 2e9 }, true],
   [{ wasRefused: false }, true],
   [{ key: "settings" }, true],
-])("a stuck cron job may be blamed on CPU load unless a leftover lock key without a TTL explains it (key details %j: %s)", (change, expected) => {
-  const key = { key: "report", wasRefused: true, writtenNs: 0, askedNs: 5e9, ...change };
-  const events = eventsOf(
-    mark(500, "tick", {}),
-    mark(1_000, "healing", { boundMs: 2_000 }),
-    waited(4_000, 2_900),
-    mark(4_000, "attempt", {}),
-    mark(6_000, "attempt", {}),
-    mark(7_000, "lasting-keys", { keys: [key], temporary: ["report"] }),
-  );
-  expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
-});
+])(
+  "a stuck cron job may be blamed on CPU load unless a leftover lock key without a TTL explains it (key details %j: %s)",
+  (change, expected) => {
+    const key = { key: "report", wasRefused: true, writtenNs: 0, askedNs: 5e9, ...change };
+    const events = eventsOf(
+      mark(500, "tick", {}),
+      mark(1_000, "healing", { boundMs: 2_000 }),
+      waited(4_000, 2_900),
+      mark(4_000, "attempt", {}),
+      mark(6_000, "attempt", {}),
+      mark(7_000, "lasting-keys", { keys: [key], temporary: ["report"] }),
+    );
+    expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
+  },
+);
 
 test("a machine stall is assumed to delay a worker's responses until that worker has no pending request", () => {
   const answers = [
@@ -134,10 +137,13 @@ test.each([
 test.each([
   [["SET lock a NX PX 100", "GET other", "DEL lock"], false],
   [["SET lock a NX PX 100", "PEXPIRE lock 100", "DEL lock"], true],
-])("lock detection records whether a holder used its key between the acquire and a late release (commands %j: %s)", (lines, wasAccessed) => {
-  const read = createLockOperationDetector();
-  const steps = lines.flatMap((line, index) =>
-    read({ serverMs: 1000 * index, db: 0, worker: 1, client: "c", words: line.split(" ") }),
-  );
-  expect(steps.at(-1)).toMatchObject({ step: "too late", wasAccessed });
-});
+])(
+  "lock detection records whether a holder used its key between the acquire and a late release (commands %j: %s)",
+  (lines, wasAccessed) => {
+    const read = createLockOperationDetector();
+    const steps = lines.flatMap((line, index) =>
+      read({ serverMs: 1000 * index, db: 0, worker: 1, client: "c", words: line.split(" ") }),
+    );
+    expect(steps.at(-1)).toMatchObject({ step: "too late", wasAccessed });
+  },
+);

@@ -28,9 +28,12 @@ describe("the progress line", () => {
     );
   });
 
-  test.each([65_400, 10_000])("the progress line hides the estimated total time (%i ms) once the run has exceeded it", (totalMs) => {
-    expect(formatProgress({ phase: "notes", elapsedMs: 65_400, totalMs })).toBe("notes · 1:05");
-  });
+  test.each([65_400, 10_000])(
+    "the progress line hides the estimated total time (%i ms) once the run has exceeded it",
+    (totalMs) => {
+      expect(formatProgress({ phase: "notes", elapsedMs: 65_400, totalMs })).toBe("notes · 1:05");
+    },
+  );
 
   test("the progress line omits fields that do not fit the width", () => {
     expect(formatProgress(state, 40)).toBe("round 2 of 3, set-nx · 1:05 of 1:30");

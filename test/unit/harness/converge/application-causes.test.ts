@@ -47,10 +47,13 @@ test.each([
   [["receive", "sync"], ["receive()"]],
   [["yjs"], ["yjs()"]],
   [undefined, []],
-])("the advice for diverged replicas names only sync functions that the app defines (app syncs by %j, advice names %j)", (syncsBy, named) => {
-  const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
-  expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
-});
+])(
+  "the advice for diverged replicas names only sync functions that the app defines (app syncs by %j, advice names %j)",
+  (syncsBy, named) => {
+    const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
+    expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
+  },
+);
 
 test("among a CRDT's failures, one that needs no fault is reported first, even if it is rarer and has a longer counterexample", () => {
   const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");

@@ -36,9 +36,12 @@ test.each([
   ["a\n", 30, /^(a\n){30}$/],
   ["panic\nat b\n", 300, /^(panic\nat b\n){15}\nFurther output.*\n$/],
   ["0123456789", 6_000, /^\d{6000}\nFurther output.*\n$/],
-])("what a replica prints is truncated only beyond a line or size limit (%j printed %i times)", (text, times, expected) => {
-  const written = [];
-  const pass = limitOutput();
-  for (let count = 0; count < times; count++) pass(text, { write: (part) => written.push(part) });
-  expect(written.join("")).toMatch(expected);
-});
+])(
+  "what a replica prints is truncated only beyond a line or size limit (%j printed %i times)",
+  (text, times, expected) => {
+    const written = [];
+    const pass = limitOutput();
+    for (let count = 0; count < times; count++) pass(text, { write: (part) => written.push(part) });
+    expect(written.join("")).toMatch(expected);
+  },
+);

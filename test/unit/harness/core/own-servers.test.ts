@@ -135,11 +135,14 @@ test.each([
   ["npx prisma migrate deploy", "prisma"],
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
-])("a warning names the programs in a command that could still reach the user's real servers (`%s`: %s)", (command, names) => {
-  expect(warnOfUnisolatedPrograms({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(
-    names,
-  );
-});
+])(
+  "a warning names the programs in a command that could still reach the user's real servers (`%s`: %s)",
+  (command, names) => {
+    expect(warnOfUnisolatedPrograms({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(
+      names,
+    );
+  },
+);
 
 test.each([
   ["sh: 4: ip: not found", {}, "iproute2"],

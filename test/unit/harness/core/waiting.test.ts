@@ -56,7 +56,9 @@ test("a sleep ends early when aborted, without an error", async () => {
   await sleepUnlessAborted(2 ** 30, controller.signal);
 });
 
-test("waiting for a deadline in the past uses a delay of 0, because Node warns about negative timeouts", async ({ onTestFinished }) => {
+test("waiting for a deadline in the past uses a delay of 0, because Node warns about negative timeouts", async ({
+  onTestFinished,
+}) => {
   const timers = vi.spyOn(globalThis, "setTimeout");
   onTestFinished(() => timers.mockRestore());
   const waits = [

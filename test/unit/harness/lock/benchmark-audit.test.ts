@@ -31,11 +31,14 @@ test.each([
   ["SET NX", SET_NX],
   ["a lock with a fencing counter for each key", { writes: 3, keys: 1 }],
   ["a lock that does not use Redis", { writes: 0, keys: 0 }],
-])("the lock benchmark's cross-check of its calls against Redis's write and key counts passes for %s", async (_, single) => {
-  const { cycles, finish } = await audited(single);
-  cycles(10_000);
-  expect(await finish()).toBeUndefined();
-});
+])(
+  "the lock benchmark's cross-check of its calls against Redis's write and key counts passes for %s",
+  async (_, single) => {
+    const { cycles, finish } = await audited(single);
+    cycles(10_000);
+    expect(await finish()).toBeUndefined();
+  },
+);
 
 test.each([1, 1_000])(
   "a benchmark in which %i acquires succeed without a Redis write reports locking under load as not tested",

@@ -118,10 +118,13 @@ describe("latency", () => {
   test.each([
     [30, 15],
     [3_000, 300],
-  ])("the latency benchmark chooses a call rate well below the lock's capacity (capacity %d calls/s: %d calls/s)", (capacity, expected) => {
-    const cycles = Array.from({ length: 60 }, (_, index) => ({ dueNs: 0, endedNs: ((index + 1) * 1e9) / capacity }));
-    expect(chooseCallsPerSecond([cycles, []])).toBeCloseTo(expected);
-  });
+  ])(
+    "the latency benchmark chooses a call rate well below the lock's capacity (capacity %d calls/s: %d calls/s)",
+    (capacity, expected) => {
+      const cycles = Array.from({ length: 60 }, (_, index) => ({ dueNs: 0, endedNs: ((index + 1) * 1e9) / capacity }));
+      expect(chooseCallsPerSecond([cycles, []])).toBeCloseTo(expected);
+    },
+  );
 
   test.each([
     [{ outcome: "granted", token: "t" }, 0, undefined],

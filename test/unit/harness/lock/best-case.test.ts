@@ -9,19 +9,25 @@ function passesOf(costMs, { noisyShare = 0, passes = 20, calls = 200 } = {}) {
   return Array.from({ length: passes }, () => ({ lockMs: time(costMs), referenceMs: time(() => 0.5) }));
 }
 
-test.each([0, 0.05, 0.5])("a lock's best-case latency (each call's best time over repeated passes) is unchanged by random delays in a fraction %d of the calls", (noisyShare) => {
-  expect(summarisePasses(passesOf(() => 1, { noisyShare }))).toMatchObject({
-    p50Ms: 1,
-    p99Ms: 1,
-    noiseMs: 0,
-    referenceMs: 0.5,
-  });
-});
+test.each([0, 0.05, 0.5])(
+  "a lock's best-case latency (each call's best time over repeated passes) is unchanged by random delays in a fraction %d of the calls",
+  (noisyShare) => {
+    expect(summarisePasses(passesOf(() => 1, { noisyShare }))).toMatchObject({
+      p50Ms: 1,
+      p99Ms: 1,
+      noiseMs: 0,
+      referenceMs: 0.5,
+    });
+  },
+);
 
-test.each([5, 25, 50])("a lock's best-case p99 latency still shows a delay that the lock itself causes once every %d calls", (every) => {
-  const passes = passesOf((call) => (call % every === 0 ? 3 : 1), { noisyShare: 0.3 });
-  expect(summarisePasses(passes)).toMatchObject({ p50Ms: 1, p99Ms: 3, noiseMs: 0 });
-});
+test.each([5, 25, 50])(
+  "a lock's best-case p99 latency still shows a delay that the lock itself causes once every %d calls",
+  (every) => {
+    const passes = passesOf((call) => (call % every === 0 ? 3 : 1), { noisyShare: 0.3 });
+    expect(summarisePasses(passes)).toMatchObject({ p50Ms: 1, p99Ms: 3, noiseMs: 0 });
+  },
+);
 
 test("if a lock's best-case benchmark has too few passes to remove random delays from the p99, it reports their size as noise", () => {
   expect(summarisePasses(passesOf(() => 1, { noisyShare: 0.5, passes: 4 }))).toMatchObject({

@@ -24,9 +24,12 @@ it("findLeftoverRuns marks its result incomplete if the scan times out", async (
   expect(await findLeftoverRuns(client, 0)).toEqual({ runs: [{ run: later, keys: 1 }], isWhole: false });
 });
 
-it.each(["*", "lock-20260131T120005Z-", "lock-20260131T120005Z-3f:*", "theirs", ""])("the text %j is not accepted as the name of a run whose leftover Redis keys can be deleted", (text) => {
-  expect(isRunName(text)).toBe(false);
-});
+it.each(["*", "lock-20260131T120005Z-", "lock-20260131T120005Z-3f:*", "theirs", ""])(
+  "the text %j is not accepted as the name of a run whose leftover Redis keys can be deleted",
+  (text) => {
+    expect(isRunName(text)).toBe(false);
+  },
+);
 
 it("deleteOwnKeys deletes one run's keys, even if a lock library added its own prefix", async () => {
   const removed: string[] = [];

@@ -7,6 +7,9 @@ test.each([
   ["set-nx is gone", "set-nx is gone."],
   ["worker:1 died!", "worker:1 died!"],
   ["only", "Only."],
-])("toSentence capitalizes and punctuates a message, but leaves a leading name or URL as it is: %s", (text, expected) => {
-  expect(toSentence(text)).toBe(expected);
-});
+])(
+  "toSentence capitalizes and punctuates a message, but leaves a leading name or URL as it is: %s",
+  (text, expected) => {
+    expect(toSentence(text)).toBe(expected);
+  },
+);

@@ -39,26 +39,32 @@ test.each([
   ["another kind of fault", overlap(["worker-pause"]), "failed"],
   ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
   ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
-])("the known-findings check and harness compare agree on whether a run fails if it has an accepted defect plus %s", (_, row, status) => {
-  const head = applyAcceptedFindings(failingOpen(row), accept(failingOpen()));
-  expect(head.status).toBe(status);
-  expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
-});
+])(
+  "the known-findings check and harness compare agree on whether a run fails if it has an accepted defect plus %s",
+  (_, row, status) => {
+    const head = applyAcceptedFindings(failingOpen(row), accept(failingOpen()));
+    expect(head.status).toBe(status);
+    expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
+  },
+);
 
 test.each([
   [undefined, [DOWN], 0],
   [undefined, [], 1],
   [[], [], 0],
-])("a known-findings entry without a list of faults covers any finding, but may get a warning that it is too broad (entry %j, finding %j: %d warnings)", (faults, needed, length) => {
-  const entries = ["mutual exclusion", "valid grant"].map((property) => ({
-    command: "explore",
-    subject: "a",
-    property,
-    faults,
-  }));
-  const { status, warnings } = applyAcceptedFindings(failingOpen(overlap(needed)), entries);
-  expect([status, warnings]).toEqual(["passed", Array(length).fill(expect.stringContaining("To narrow"))]);
-});
+])(
+  "a known-findings entry without a list of faults covers any finding, but may get a warning that it is too broad (entry %j, finding %j: %d warnings)",
+  (faults, needed, length) => {
+    const entries = ["mutual exclusion", "valid grant"].map((property) => ({
+      command: "explore",
+      subject: "a",
+      property,
+      faults,
+    }));
+    const { status, warnings } = applyAcceptedFindings(failingOpen(overlap(needed)), entries);
+    expect([status, warnings]).toEqual(["passed", Array(length).fill(expect.stringContaining("To narrow"))]);
+  },
+);
 
 test.each([
   [["add()", "edit()", "loss", "restart"], "passed"],

@@ -51,7 +51,10 @@ test("thousands of heartbeats that queue up behind a paused Redis command are al
 test.each([
   [["EVAL sweep", "SET pass"], ["EVAL sweep"]],
   [["EVAL sweep", "GET pass"], []],
-])("a crash point's description leaves out a background script, unless the job itself wrote nothing at that step: %j", (texts, unrelated) => {
-  const sent = texts.map((text) => ({ kind: text, plainKind: text, words: text.split(" "), entries: [{ text }] }));
-  expect(listUnrelatedCommands(sent, (kind) => kind === "EVAL sweep")).toEqual(unrelated);
-});
+])(
+  "a crash point's description leaves out a background script, unless the job itself wrote nothing at that step: %j",
+  (texts, unrelated) => {
+    const sent = texts.map((text) => ({ kind: text, plainKind: text, words: text.split(" "), entries: [{ text }] }));
+    expect(listUnrelatedCommands(sent, (kind) => kind === "EVAL sweep")).toEqual(unrelated);
+  },
+);

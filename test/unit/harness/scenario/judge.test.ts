@@ -443,11 +443,14 @@ test.each([
   ["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
   ["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
   ["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
-])("two concurrent successes instead of one success and a 409 are allowed only for an idempotent action such as a like (%s, bodies %j: '%s')", (action, bodies, grade) => {
-  const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
-  const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
-  const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];
-  const gradeRows = (rows) =>
-    judge({ ...outcome({ rows }), answers }, baselines, { ...RULES, isRecordedRequest: true }).grade;
-  expect([gradeRows([{ n: 1 }]), gradeRows([{ n: 2 }])]).toEqual([grade, "wrong data"]);
-});
+])(
+  "two concurrent successes instead of one success and a 409 are allowed only for an idempotent action such as a like (%s, bodies %j: '%s')",
+  (action, bodies, grade) => {
+    const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
+    const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
+    const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];
+    const gradeRows = (rows) =>
+      judge({ ...outcome({ rows }), answers }, baselines, { ...RULES, isRecordedRequest: true }).grade;
+    expect([gradeRows([{ n: 1 }]), gradeRows([{ n: 2 }])]).toEqual([grade, "wrong data"]);
+  },
+);

@@ -88,9 +88,12 @@ test.each([
   [[`${READ} FOR UPDATE`, WRITE], { isInTransaction: true }, 0],
   [["SELECT pg_advisory_lock(1)", READ, WRITE], {}, 0],
   [[READ, WRITE], { isInTransaction: true, isSerializable: true }, 0],
-])("a SQL read followed by a write is flagged as a possible race unless it is locked or serializable (%j with %j: %i flagged)", (statements, more, expected) => {
-  expect(listUnlockedReadModifyWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
-});
+])(
+  "a SQL read followed by a write is flagged as a possible race unless it is locked or serializable (%j with %j: %i flagged)",
+  (statements, more, expected) => {
+    expect(listUnlockedReadModifyWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
+  },
+);
 
 test.each([
   ["x = 1 AND y = 2", "", 0],

@@ -19,9 +19,12 @@ test.each([
   [{ faults: ["a", "b"] }, { faults: ["a"] }, false],
   [{ faults: ["a"] }, { faults: [] }, false],
   [{ faults: ["a"] }, {}, false],
-])("a known finding covers a new one with the same property, the same kind if it names one, and all its faults (%j and %j: %s)", (known, found, expected) => {
-  expect(coversFinding({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
-});
+])(
+  "a known finding covers a new one with the same property, the same kind if it names one, and all its faults (%j and %j: %s)",
+  (known, found, expected) => {
+    expect(coversFinding({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
+  },
+);
 
 test.each([
   ["DIVERGED", "LATE-JOINER", "upload", true],
@@ -29,10 +32,13 @@ test.each([
   ["DIVERGED", "LATE-JOINER", "download", false],
   ["DIVERGED", "LATE-JOINER", undefined, false],
   ["CONCURRENT-LOSS", "DIVERGED", "upload", false],
-])("a known CRDT failure covers one from a related check only if syncing got stuck at the same stage (known %s, found %s, stage %s: %s)", (known, found, stage, expected) => {
-  const keyOf = (oracle) => ({ property: oracle, kind: `${oracle}: title`, stage, causes: ["add()"], faults: [] });
-  expect(coversFinding(keyOf(known), keyOf(found))).toBe(expected);
-});
+])(
+  "a known CRDT failure covers one from a related check only if syncing got stuck at the same stage (known %s, found %s, stage %s: %s)",
+  (known, found, stage, expected) => {
+    const keyOf = (oracle) => ({ property: oracle, kind: `${oracle}: title`, stage, causes: ["add()"], faults: [] });
+    expect(coversFinding(keyOf(known), keyOf(found))).toBe(expected);
+  },
+);
 
 test("uniqueFaultNames sorts fault names and removes duplicates", () => {
   expect(uniqueFaultNames([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);

@@ -36,11 +36,14 @@ test.each<[string, string, RunResult, RunResult]>([
   ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
   ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
   ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
-])("a comparison reports a base run's failure as fixed only if the head run could have found it again (head is %s: %s)", (_, word, base, head) => {
-  const result = compared(base, head, { paired: false, strict: true });
-  expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
-  if (word === "Not tested") expect(result.status).toBe("unknown");
-});
+])(
+  "a comparison reports a base run's failure as fixed only if the head run could have found it again (head is %s: %s)",
+  (_, word, base, head) => {
+    const result = compared(base, head, { paired: false, strict: true });
+    expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
+    if (word === "Not tested") expect(result.status).toBe("unknown");
+  },
+);
 
 test("a comparison does not report a lock scenario as fixed if it never failed", () => {
   expect(compared(matrix("unknown"), matrix("held")).correctness).toEqual([]);

@@ -199,11 +199,16 @@ test.each([
   [[2, 2.21], [3, 3], undefined],
   [[2], [3.5], "regressed"],
   [[2.5], [4], undefined],
-])("a count is compared without a statistical test, but only if it barely varies between rounds (%j to %j: %s)", (base, head, verdict) => {
-  expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
-    verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not tested: the count varies between rounds" },
-  );
-});
+])(
+  "a count is compared without a statistical test, but only if it barely varies between rounds (%j to %j: %s)",
+  (base, head, verdict) => {
+    expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
+      verdict
+        ? { verdict, gated: true, p: null }
+        : { gated: false, note: "not tested: the count varies between rounds" },
+    );
+  },
+);
 
 test("a user's threshold overrides the default, and acquire.p99 overrides p99", () => {
   const defaults = ["response.p50", "acquire.p99", "commands", "other"].map((metric) => regressionThresholdOf(metric));

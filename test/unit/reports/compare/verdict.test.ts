@@ -87,9 +87,12 @@ test.each([
   [{ metrics: [metric("regressed"), metric("regressed", { metric: "commands" })] }, false],
   [{ simulated: true }, false],
   [{ verdict: "broke" }, false],
-])("a regression needs more rounds to confirm it only if it is a timing regression in a real-time run (%j: %s)", (more, isNeeded) => {
-  expect(regressionNeedsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
-});
+])(
+  "a regression needs more rounds to confirm it only if it is a timing regression in a real-time run (%j: %s)",
+  (more, isNeeded) => {
+    expect(regressionNeedsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
+  },
+);
 
 test("a confirmation run confirms a regression only in the same metric of the same lock", () => {
   const confirm = (...again) =>

@@ -14,12 +14,15 @@ test.each([
   [1, 1, "A worker died. Found after"],
   [2, 2, "A worker died. Found after"],
   [2, 3, "The search had injected 3 faults, and the failure needs 2 of them."],
-])("a lock defect's report says which of the injected faults the failure needs (%i of %i: %s)", (needed, faultsBefore, sentence) => {
-  const result = exploreResult();
-  const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
-  const { trigger, details } = describeDefect(result, defect);
-  expect([trigger, ...details].join(" ")).toContain(sentence);
-});
+])(
+  "a lock defect's report says which of the injected faults the failure needs (%i of %i: %s)",
+  (needed, faultsBefore, sentence) => {
+    const result = exploreResult();
+    const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
+    const { trigger, details } = describeDefect(result, defect);
+    expect([trigger, ...details].join(" ")).toContain(sentence);
+  },
+);
 
 test("a defect's timeline shows its faults relative to the first event", () => {
   const result = exploreResult();

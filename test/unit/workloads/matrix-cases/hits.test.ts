@@ -16,10 +16,13 @@ describe("a lock scenario counts as tested only if its fault hit the intended ca
     ["no command", [], false],
     ["a command of another worker", [hit(1, 410)], false],
     ["a command that the rival sent after its acquire", [hit(2, 500)], false],
-  ])("the lost-reply scenario requires a hit on the second worker's acquire (the fault hits %s)", (_, hits, expected) => {
-    const events = [...holder, ...attempt(2, [400, 420]), ...during("reset-after-apply", "", 150, 1_650, { hits })];
-    expect(isReached("lost-reply", "hit an acquire", events)).toBe(expected);
-  });
+  ])(
+    "the lost-reply scenario requires a hit on the second worker's acquire (the fault hits %s)",
+    (_, hits, expected) => {
+      const events = [...holder, ...attempt(2, [400, 420]), ...during("reset-after-apply", "", 150, 1_650, { hits })];
+      expect(isReached("lost-reply", "hit an acquire", events)).toBe(expected);
+    },
+  );
 
   test.each([
     ["a renewal", [hit(1, 200)], true],
@@ -36,14 +39,17 @@ describe("a lock scenario counts as tested only if its fault hit the intended ca
     ["a script that was hit", "EVALSHA sha 1 k1", 300, [hit(1, 300)], true],
     ["a script that was sent after the fault", "EVALSHA sha 1 k1", 1_200, [], false],
     ["no script", "WATCH k1", 300, [], true],
-  ])("the failed-release scenario requires a hit on the release's Lua script, if there is one (the release uses %s)", (_, command, atMs, hits, expected) => {
-    const events = [
-      ...execution({ worker: 1, acquire: [0, 10], release: [210, 1_300] }),
-      sent(1, atMs, command),
-      ...during("reset-after-apply", "client:1", 10, 1_010, { hits }),
-    ];
-    expect(isReached("failed-release", "script", events)).toBe(expected);
-  });
+  ])(
+    "the failed-release scenario requires a hit on the release's Lua script, if there is one (the release uses %s)",
+    (_, command, atMs, hits, expected) => {
+      const events = [
+        ...execution({ worker: 1, acquire: [0, 10], release: [210, 1_300] }),
+        sent(1, atMs, command),
+        ...during("reset-after-apply", "client:1", 10, 1_010, { hits }),
+      ];
+      expect(isReached("failed-release", "script", events)).toBe(expected);
+    },
+  );
 });
 
 test.each([

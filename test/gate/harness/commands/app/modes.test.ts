@@ -272,6 +272,9 @@ test.each([
   [{ recoverWithin: "5s" }, undefined],
   [{ onlyFaults: "redeliver,worker-kill" }, undefined],
   [{ effect }, undefined],
-])("harness app --bullmq with the options %j runs its single-job test with the faults %j, or not at all if they are undefined", async (options, faults) => {
-  expect((await dryRun({ bullmq: "q", ...options })).workerFaults).toEqual(faults);
-});
+])(
+  "harness app --bullmq with the options %j runs its single-job test with the faults %j, or not at all if they are undefined",
+  async (options, faults) => {
+    expect((await dryRun({ bullmq: "q", ...options })).workerFaults).toEqual(faults);
+  },
+);

@@ -30,9 +30,12 @@ test.each([
   [false, "mjs", 'import { createAdapter } from "@socket.io/redis-adapter"; // export { createAdapter }'],
   [false, "mjs", "export function createAdapter() {} export default defineReplicas({});"],
   [false, "mjs", "export function createAdapter( {"],
-])("a module is recognised as a CRDT adapter if its source exports createAdapter (%s for the %s file `%s`)", async (expected, extension, code) => {
-  const path = join(folderForTest(), `module.${extension}`);
-  writeFileSync(path, code);
-  writeFileSync(join(path, "../adapter.mjs"), "export function createAdapter() {} export default { createAdapter };");
-  expect(await declaresAdapter(path)).toBe(expected);
-});
+])(
+  "a module is recognised as a CRDT adapter if its source exports createAdapter (%s for the %s file `%s`)",
+  async (expected, extension, code) => {
+    const path = join(folderForTest(), `module.${extension}`);
+    writeFileSync(path, code);
+    writeFileSync(join(path, "../adapter.mjs"), "export function createAdapter() {} export default { createAdapter };");
+    expect(await declaresAdapter(path)).toBe(expected);
+  },
+);

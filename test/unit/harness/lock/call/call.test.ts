@@ -70,17 +70,20 @@ test.each([
   ["locks = new Locks(); locks.take(name); locks.free(name)", 1],
   ["mutex = new Locks(name); mutex.take(); mutex.free()", 2],
   ["new Locks(name).take(work)", 2],
-])("--call constructs a lock class once, or once per job if the constructor takes the lock's name (%s: %d instances for two jobs)", async (call, expected) => {
-  let instances = 0;
-  class Locks {
-    number = ++instances;
-    take = (work: unknown) => (typeof work === "function" ? work() : true);
-    free() {}
-  }
-  const lock = await make({ Locks }, call);
-  for (const name of ["a", "b"]) expect((await lock.acquire(name, 1_200, { signal })).outcome).toBe("granted");
-  expect(instances).toBe(expected);
-});
+])(
+  "--call constructs a lock class once, or once per job if the constructor takes the lock's name (%s: %d instances for two jobs)",
+  async (call, expected) => {
+    let instances = 0;
+    class Locks {
+      number = ++instances;
+      take = (work: unknown) => (typeof work === "function" ? work() : true);
+      free() {}
+    }
+    const lock = await make({ Locks }, call);
+    for (const name of ["a", "b"]) expect((await lock.acquire(name, 1_200, { signal })).outcome).toBe("granted");
+    expect(instances).toBe(expected);
+  },
+);
 
 test("a method of module.exports keeps its `this` when --call invokes it", async () => {
   const module = {

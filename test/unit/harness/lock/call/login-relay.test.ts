@@ -55,11 +55,14 @@ test.each([
     ],
   ],
   ["a login in HELLO", [["HELLO", "3", "AUTH", "someone", "its-own"]]],
-])("a lock's Redis client that is redirected to the test server uses the test's login and database, even if it connects with %s", async (_, greeting) => {
-  const replies = await send([...greeting, ["CLIENT", "INFO"], ["ECHO", "grüße"]]);
-  expect(replies).toMatch(/ db=3 .*grüße\r\n\+OK\r\n$/s);
-  expect(replies).not.toMatch(/^-/m);
-});
+])(
+  "a lock's Redis client that is redirected to the test server uses the test's login and database, even if it connects with %s",
+  async (_, greeting) => {
+    const replies = await send([...greeting, ["CLIENT", "INFO"], ["ECHO", "grüße"]]);
+    expect(replies).toMatch(/ db=3 .*grüße\r\n\+OK\r\n$/s);
+    expect(replies).not.toMatch(/^-/m);
+  },
+);
 
 test("the proxy that adds Redis credentials does not answer a socket that is not on its allowlist", async () => {
   expect(await send([["PING"]], { isAdmitted: false })).toBe("");

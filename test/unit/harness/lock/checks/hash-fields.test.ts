@@ -22,6 +22,9 @@ test.each([
     ["HSETEX all FNX PX 100 FIELDS 1 k1 t1", "HSETEX all FNX PX 300 FIELDS 1 k2 t2"],
     ["expired at 105", "expired at 305"],
   ],
-])("the expiry of a lock stored in a hash field is inferred from the traced Redis commands %j as %j", (commands, ends) => {
-  expect(endsOf(...commands)).toEqual(ends);
-});
+])(
+  "the expiry of a lock stored in a hash field is inferred from the traced Redis commands %j as %j",
+  (commands, ends) => {
+    expect(endsOf(...commands)).toEqual(ends);
+  },
+);

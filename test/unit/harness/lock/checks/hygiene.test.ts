@@ -12,15 +12,18 @@ const sample = (atMs: number, detail: Record<string, unknown>) =>
 test.each([
   [100, ["EVAL", undefined]],
   [10_000, [undefined]],
-])("an unhandled error's timeline includes an injected Redis error only if that came shortly before (%d ms earlier: commands %j)", (afterMs, commands) => {
-  const reply = { name: "error-reply", target: "client:1" };
-  const [{ evidence }] = found([
-    fault(0, "inject", reply),
-    fault(60, "heal", { ...reply, hits: [{ source: "client:1", atNs: 50e6, command: "EVAL" }] }),
-    sample(50 + afterMs, { unhandled: "READONLY" }),
-  ]);
-  expect(evidence.map(({ detail }) => detail.command)).toEqual(commands);
-});
+])(
+  "an unhandled error's timeline includes an injected Redis error only if that came shortly before (%d ms earlier: commands %j)",
+  (afterMs, commands) => {
+    const reply = { name: "error-reply", target: "client:1" };
+    const [{ evidence }] = found([
+      fault(0, "inject", reply),
+      fault(60, "heal", { ...reply, hits: [{ source: "client:1", atNs: 50e6, command: "EVAL" }] }),
+      sample(50 + afterMs, { unhandled: "READONLY" }),
+    ]);
+    expect(evidence.map(({ detail }) => detail.command)).toEqual(commands);
+  },
+);
 
 test("unhandled errors, unplanned exits and leaked handles are reported", () => {
   expect(classes([sample(5, { unhandled: "boom" })])).toEqual(["unhandled error"]);

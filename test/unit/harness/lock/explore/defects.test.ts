@@ -169,11 +169,14 @@ test.each([
   ["a limit", () => ({ findings: [{ ...twoHolders, inherent: true }] }), 0, 60],
   ["a reliable defect", () => ({ findings: [twoHolders], warnings: [{ ...twoHolders }] }), 0, 0],
   ["a defect that needs exact timing", ({ seed }) => seed === 0 && { findings: [twoHolders] }, 60, 0],
-])("the lock search queues a bounded number of follow-up schedules, and none for a reproducible defect (%s)", async (_, behave, warnings, limits) => {
-  const { defects, see } = collection(behave);
-  for (let count = 0; count < 40; count++) await see(scheduleWith(0));
-  expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);
-});
+])(
+  "the lock search queues a bounded number of follow-up schedules, and none for a reproducible defect (%s)",
+  async (_, behave, warnings, limits) => {
+    const { defects, see } = collection(behave);
+    for (let count = 0; count < 40; count++) await see(scheduleWith(0));
+    expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);
+  },
+);
 
 const withFix = (one, fix) => ({ ...one, diagnosis: { cause: "", certainty: "proven", fix } });
 

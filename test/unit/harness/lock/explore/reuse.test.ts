@@ -26,8 +26,11 @@ test("the schedule that tests whether a lock still works after a fault is long e
 test.each([
   [2, 0],
   [240, 1],
-])("the lock search says so if a lock leaves more kinds of Redis state behind than it can test (%d kinds: %d notes)", (kinds, gaps) => {
-  const planner = plannerAfterBaseline();
-  for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
-  expect(planner.listUnfollowed()).toHaveLength(gaps);
-});
+])(
+  "the lock search says so if a lock leaves more kinds of Redis state behind than it can test (%d kinds: %d notes)",
+  (kinds, gaps) => {
+    const planner = plannerAfterBaseline();
+    for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
+    expect(planner.listUnfollowed()).toHaveLength(gaps);
+  },
+);

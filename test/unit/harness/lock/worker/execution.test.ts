@@ -345,11 +345,14 @@ test.each([
   [{ outcome: "not-owner", error: null }, []],
   [{ outcome: "failed", error: new Error("down") }, ["down"]],
   [{ outcome: "unknown", error: undefined }, ["undefined"]],
-])("a worker records an error only for a release that failed or has an unknown outcome (%o: %j)", async (release, recorded) => {
-  const errors = [];
-  await steps({ release }, { errors });
-  expect(errors).toEqual(recorded);
-});
+])(
+  "a worker records an error only for a release that failed or has an unknown outcome (%o: %j)",
+  async (release, recorded) => {
+    const errors = [];
+    await steps({ release }, { errors });
+    expect(errors).toEqual(recorded);
+  },
+);
 
 test("the PING that lock latency is compared with is sent only after the lock call has returned", async () => {
   const all = await steps({ hasReference: true });

@@ -28,9 +28,12 @@ test.each([
   [{ client: 3 }, 'client: 3, and it must be a string such as "ioredis 6"'],
   [{ decides: "no" }, 'decides: "no", and it must be true or false'],
   [{ budgetMs: -1 }, "budgetMs: -1, and it must be a number of ms above 0"],
-])("a lock that declares the invalid capabilities %j is rejected with the given and the allowed values", (over, flaw) => {
-  expect(saying(over)).toThrow(`the \`capabilities\` of my.ts say ${flaw}`);
-});
+])(
+  "a lock that declares the invalid capabilities %j is rejected with the given and the allowed values",
+  (over, flaw) => {
+    expect(saying(over)).toThrow(`the \`capabilities\` of my.ts say ${flaw}`);
+  },
+);
 
 test("a lock that declares manual renewal is rejected if it has no extend method", () => {
   expect(saying({ renewal: "manual" })).toThrow("my.ts declares manual renewal, but its lock has no `extend`");

@@ -81,10 +81,20 @@ describe("a refused acquire", () => {
   const manual = { lock: { renewal: "manual" } };
   const failed = (events) => answered(events, "release", { phase: "fail", outcome: "failed" });
   takenUntil("the holder's release call returns", 300, hold(1, 100, 0, { ...untraced, release: [200, 300] }));
-  takenUntil("the holder's release returns, plus the error of the holder's clock", 320, [hold(1, 100, 300, untraced), remote(1, 20)]);
-  takenUntil("its key is deleted, if that happens after the release", 700, [hold(1, 100, 200, { keeps: true }), sent(1, 700, "DEL k1")]);
+  takenUntil("the holder's release returns, plus the error of the holder's clock", 320, [
+    hold(1, 100, 300, untraced),
+    remote(1, 20),
+  ]);
+  takenUntil("its key is deleted, if that happens after the release", 700, [
+    hold(1, 100, 200, { keeps: true }),
+    sent(1, 700, "DEL k1"),
+  ]);
   takenUntil("50 ms after its key is deleted, on real servers", 250, hold(1, 100, 200), { real: true });
-  takenUntil("the holder's release, and no longer even if the key stays in Redis", 200, hold(1, 100, 200, { keeps: true }));
+  takenUntil(
+    "the holder's release, and no longer even if the key stays in Redis",
+    200,
+    hold(1, 100, 200, { keeps: true }),
+  );
   takenUntil("one TTL after a release that gives the key a new TTL instead of deleting it", 1_200, [
     hold(1, 100, 200, { keeps: true }),
     sent(1, 200, "PEXPIRE k1 9000"),
@@ -96,7 +106,10 @@ describe("a refused acquire", () => {
     failed(hold(1, 100, 0, { keeps: true, release: [200, 300] })),
     manual,
   );
-  takenUntil("one TTL plus the clock error after a failed release, if there is no command trace", 1_220, [failed(hold(1, 100, 200, untraced)), remote(1, 20)]);
+  takenUntil("one TTL plus the clock error after a failed release, if there is no command trace", 1_220, [
+    failed(hold(1, 100, 200, untraced)),
+    remote(1, 20),
+  ]);
   takenUntil(
     "one TTL after the holder's last extend call returned",
     1_400,
@@ -131,7 +144,9 @@ describe("a refused acquire", () => {
     hold(1, 100, 200, untraced),
     during("partition", "worker:1", 500, 600),
   ]);
-  takenUntil("one TTL after a worker wrote its key without being granted the lock", 1_100, [sent(3, 100, "SET k1 x NX PX 9000")]);
+  takenUntil("one TTL after a worker wrote its key without being granted the lock", 1_100, [
+    sent(3, 100, "SET k1 x NX PX 9000"),
+  ]);
   takenUntil("one TTL plus the clock error after an acquire with an unknown outcome", 1_220, [
     attempt(1, [100, 200], { outcome: "indeterminate" }),
     remote(1, 20),
