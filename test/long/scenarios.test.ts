@@ -54,7 +54,7 @@ test("an external call that is retried after a timeout fails as a duplicate, unl
   const handler = `while (!(await charge().catch((error) => (error.name === "TimeoutError" ? {} : Promise.reject(error)))).ok);`;
   const files = { "server.mjs": serverWith(handler), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toMatch(/\+ POST pay\.example\/charges.*came \d+ s late/);
+  expect(text).toMatch(/came \d+ s late.*\+ POST pay\.example\/charges/);
   expect(exitCode).toBe(1);
   const allowed = await run(files, ["--guarantee", "at-least-once"]);
   expect(allowed.text).toMatch(/act repeats POST pay.example.charges.* Shortest example: .* late/);
