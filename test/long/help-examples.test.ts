@@ -12,7 +12,8 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-const harness = (args: readonly string[]) => execa(process.execPath, [bin, ...args], { cwd: folder, reject: false });
+const harness = (args: readonly string[], cwd = folder) =>
+  execa(process.execPath, [bin, ...args], { cwd, reject: false });
 
 /** Makes `harness` a command for shells whose PATH starts with the folder. */
 function putOnPath(): void {
@@ -69,11 +70,12 @@ test("every example in the help works as pasted", async () => {
       expect(`${example}: ${exitCode} ${wrong}`).toMatch(name === "doctor" ? /: (0|69) / : /: 0 $/);
     }
   }
-}, 300_000);
+}, 900_000);
 
 /** Chooses an example's working folder. Examples that store results get their own, so that the shared `latest` is unchanged. */
 async function folderFor(example: string, env: Record<string, string>): Promise<string> {
   if (example.includes("--resume")) return await folderWithMatrix(env);
+  if (example.includes("--defect")) return await folderWithTwoDefects();
   if (example.includes("../base")) return folderBesideBuild();
   return example.includes("compare") ? folderToCompare() : folder;
 }
@@ -98,6 +100,16 @@ async function folderWithMatrix(env: Record<string, string>): Promise<string> {
   });
   // A busy machine may give UNKNOWN (2), which still leaves a matrix to resume.
   expect([0, 2]).toContain(exitCode);
+  return cwd;
+}
+
+async function folderWithTwoDefects(): Promise<string> {
+  const cwd = join(folder, "defects");
+  mkdirSync(cwd);
+  const lock = resolve("test/fixtures/locks/symptoms.mjs");
+  const call = 'withLock(name, ttlMs, work, "counter, fails open")';
+  const { exitCode } = await harness(["lock", "--lock", lock, "--call", call, "--virtual", "--seed", "1"], cwd);
+  expect(exitCode).toBe(1);
   return cwd;
 }
 
