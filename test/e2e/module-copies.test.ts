@@ -29,7 +29,7 @@ const helpers = {
   "throws.cjs": 'throw new Error("no database");',
 };
 
-/** Each of them returns how often its process has called it. */
+/** Lock modules whose `createLock` returns how many times it has been called in the process. */
 const locks = {
   "re-export.cjs": 'module.exports = require("./count.cjs");',
   "spread.cjs": 'module.exports = { ...require("./re-export.cjs") };',
@@ -63,7 +63,7 @@ const names = ["throws.cjs", "never.mjs", "id-of-package.cjs", "decorator.ts", "
 let lines: string[] = [];
 const resultOf = (name: string): unknown => JSON.parse(lines[names.indexOf(name)]!);
 
-// Vitest has a loader of its own, so the modules load in another process.
+// Vitest has its own module loader, so the modules are loaded in a separate process.
 beforeAll(async () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-copies-"));
   try {

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { hasRedis } from "../needs-redis.ts";
 import { folderForTest, latestRun, ROUNDS_ONLY, startHarness } from "../support/run-harness.ts";
 
-/** Virtual time makes the counts exact. */
+/** Runs `harness lock` in virtual time, which makes the counts exact. */
 async function simulate(...options) {
   const cwd = folderForTest();
   const { stdout } = await startHarness(["lock", "--virtual", "--seed", "7", "--duration", "10s", ...options], cwd);

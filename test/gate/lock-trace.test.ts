@@ -86,10 +86,10 @@ describe("tracing the commands of one Redis node", () => {
     expect(details("command").map(({ worker }) => worker)).toEqual([2, 2, 2, 2, 2]);
     expect(details("command")[4]).toMatchObject({ physicalKey: "lock:a", scriptArgs: ["lock:a", "t1"], node: 1 });
     expect(details("gap")).toEqual([]);
-    // The keys of one poll share a time.
+    // State entries are excluded, because all keys that are read in one poll share a timestamp.
     const times = entries.filter(({ detail }) => detail?.kind !== "state").map(({ atNs }) => atNs!);
     expect(times).toEqual([...new Set(times)].sort((a, b) => a - b));
-    // A key that the lock does not declare is traced too, without a name.
+    // A key that the lock does not declare is also traced, but without a lock name.
     const names = entries.filter(({ detail }) => detail?.kind === "command").map(({ key }) => key);
     expect(names).toEqual(["a", undefined, "a", "a", "a"]);
   });

@@ -42,7 +42,7 @@ test("harness lock applies --concurrency to its fault scenarios, and counts a la
   }
   expect(isUntested("lock.py", withoutRival, withoutRival)).toEqual([false, true]);
   expect(isUntested("lock.py", withoutRival, reached.events)).toEqual([false, false]);
-  // The search in virtual time creates this situation for a JavaScript lock.
+  // A JavaScript lock is not reported as untested, because the search in virtual time covers this situation.
   expect(isUntested("lock.js", withoutRival)).toEqual([false]);
 });
 

@@ -5,7 +5,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-/** A user's folder with the files of examples/crdts. */
+/** A user's project folder that contains the files of examples/crdts. */
 let folder: string;
 
 beforeAll(() => {

@@ -17,7 +17,7 @@ import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { findTool } from "../tools/find-tool.ts";
 
-/** The package as npm would publish it, installed into an empty folder, as a user finds it. */
+/** An otherwise empty folder in which the package is installed, exactly as npm would publish it. */
 let folder: string;
 let tarball: string;
 let warnings: string;
@@ -79,7 +79,7 @@ describe("the npm tarball", () => {
       ),
     ).toEqual([]);
     expect(paths.filter((path) => /\.map$|\.test\./.test(path))).toEqual([]);
-    // `harness init` copies the shipped simulations, so they stay sources.
+    // The bundled simulations ship as TypeScript source, because `harness init` copies them.
     const sources = paths.filter((path) => /(?<!\.d)\.ts$/.test(path));
     expect(sources.filter((path) => !/^(dist\/workloads\/simulations|examples)\//.test(path))).toEqual([]);
     expect(sources).toContain("dist/workloads/simulations/rate-limiter/rate-limiter.sim.ts");
@@ -101,7 +101,7 @@ describe("the npm tarball", () => {
   test("has valid entry points and types for both ES modules and CommonJS", async () => {
     const publint = await execa(findTool(".bin/publint"), ["run", tarball, "--strict"], { reject: false });
     expect(publint.stdout).toContain("All good!");
-    // Vitest is for ES modules only, and so is its helper.
+    // Vitest supports only ES modules, so the `./vitest` entry point is checked as ESM-only.
     const attw = [tarball, "--format", "ascii", "--no-color"];
     for (const [profile, ...entries] of [
       ["strict", "--exclude-entrypoints", "./vitest"],
@@ -197,7 +197,7 @@ import("holdfast").then(async (imported) => {
   });
 });
 
-/** Writes files into a new folder of the user's project, and returns a function that runs Node there. */
+/** Writes files into a new folder of the user's project, and returns functions that run Node and the CLI there. */
 function nodeBeside(files: Record<string, string | Buffer>) {
   const cwd = mkdtempSync(join(folder, "user", "case-"));
   for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content);

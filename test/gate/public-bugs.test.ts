@@ -13,7 +13,7 @@ interface Bug {
   lock: string;
   /** A correct lock that must have no finding in the same situation. */
   sound?: string;
-  /** A scenario of `harness matrix`, or options of `harness lock`. */
+  /** How to reproduce the bug: a scenario of `harness matrix`, or options for `harness lock`. */
   situation: string | Record<string, string>;
   /** Each pattern must match a finding or warning (`check: class: message`), or a lost-lock notification (`lost: reason`). */
   shows: readonly RegExp[];
@@ -118,13 +118,13 @@ const BUGS: readonly Bug[] = [
   },
 ];
 
-/** Two workers get four jobs with one key. */
+/** Options for a run in which two workers get four jobs with the same key. */
 const FOUR_JOBS = "--no-control --rounds 1 --workers 2 --keys 1 --arrivals constant --rate 60 --duration 4s --ttl 1s";
 
 const lineOf = (finding: { check: string; class: string; message: string }) =>
   `${finding.check}: ${finding.class}: ${finding.message}`;
 
-/** Runs all locks in one process. */
+/** Runs all the given locks in virtual time, in one process. */
 async function simulate(args: readonly string[], locks: readonly string[]) {
   const cwd = folderForTest();
   const common = ["--virtual", "--seed", "1", "--json", "--reporter", "terminal"];

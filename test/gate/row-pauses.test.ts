@@ -14,7 +14,7 @@ CREATE FUNCTION fill(ids int[]) RETURNS void LANGUAGE plpgsql AS $$ DECLARE i in
   FOREACH i IN ARRAY ids LOOP UPDATE bins SET n = n + 1 WHERE id = i; END LOOP;
 END $$;`;
 
-/** The two routes share only their second and third rows, so only a pause after the second row deadlocks. */
+/** The two routes share only their second and third rows, so only a pause after the second row causes a deadlock. */
 const makeBins = (statement) =>
   makeService({
     "schema.sql": SCHEMA,

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { latestRun, startHarness } from "../support/run-harness.ts";
 import { project, simulationOf } from "../support/simulations/project.ts";
 
-/** All that a run printed and stored. */
+/** Returns everything that a run printed or stored, as one string. */
 function everything(cwd, { stdout, stderr }) {
   const files = readdirSync(latestRun(cwd), { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   return [stdout, stderr, ...files.map(({ parentPath, name }) => readFileSync(join(parentPath, name), "utf8"))].join(

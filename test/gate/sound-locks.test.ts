@@ -13,7 +13,7 @@ let project: string | undefined;
 
 /** Writes a lock that registers a counter in a metrics-style package, whose process-wide registry rejects duplicate names. */
 function writeLockWithMetrics(): string {
-  // Within the project, so that the lock finds its other packages.
+  // The folder is inside the repository, so that the lock can resolve its other dependencies.
   mkdirSync("harness-results", { recursive: true });
   project = mkdtempSync(resolve("harness-results/with-metrics-"));
   const metrics = join(project, "node_modules/metrics");

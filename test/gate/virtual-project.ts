@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { bin, folderForTest } from "../support/run-harness.ts";
 
-/** A folder with the programs for virtual time, and the command to run in it. */
+/** Creates a project with the fixture programs for virtual time, and a function that runs the CLI in it. */
 export function project() {
   const cwd = folderForTest();
   cpSync("test/fixtures/app/virtual", cwd, { recursive: true });

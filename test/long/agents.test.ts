@@ -65,7 +65,7 @@ function startAgent(name: string, { cwd = machine(), halt }: { cwd?: string; hal
     cwd,
     reject: false,
     cleanup: true,
-    // On a busy machine, an agent needs more than the default 5 s to end after SIGTERM.
+    // On a busy machine, an agent can take longer than the default 5 s to exit after SIGTERM.
     forceKillAfterDelay: false,
     env: halt === undefined ? {} : { HALT: halt },
   });

@@ -7,7 +7,7 @@ import { execa, execaSync } from "execa";
 import { afterAll, beforeAll, describe, test, vi } from "vitest";
 import { blamesProgram, fixture, runApp, sent } from "../support/run-app.ts";
 
-/** Where Debian and Ubuntu install the server. */
+/** The folder in which Debian and Ubuntu install each version of PostgreSQL. */
 const VERSIONS = "/usr/lib/postgresql";
 const bin = (existsSync(VERSIONS) ? readdirSync(VERSIONS) : [])
   .map((version) => join(VERSIONS, version, "bin"))

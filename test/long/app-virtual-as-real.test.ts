@@ -24,7 +24,7 @@ const serve = (afterAnswer = "") => `createServer(async ({ url }, response) => {
 test.each([
   [70, 1],
   [250, 1],
-  // The run does not wait this long for a first effect.
+  // 600 s is longer than the run waits for a job's first effect.
   [600, 64],
 ])(
   "harness app --virtual waits minutes, but not forever, for a job's first effect (after %d s: exit code %d)",

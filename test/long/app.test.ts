@@ -1,5 +1,6 @@
-// What only real processes and servers show: how faults are aimed, what the proxy and MONITOR see, and how programs are started and ended.
-// Test a rule of the trial on the fake clock of gate/harness/app/trial.test.ts, and a verdict in gate/app-virtual.test.ts.
+// Tests of `harness app` that need real processes and servers: fault targeting, what the proxy and MONITOR observe, and how programs are
+// started and stopped.
+// Trial logic is tested on a fake clock in gate/harness/app/trial.test.ts, and verdicts in gate/app-virtual.test.ts.
 // The longest tests come first, so that the others run while they wait.
 import { spawnSync } from "node:child_process";
 import { join, resolve } from "node:path";
@@ -388,7 +389,7 @@ test.concurrent.for([
   },
 );
 
-/** A Python with the package redis, if this machine has one. */
+/** A Python interpreter that has the `redis` package, if one is installed. */
 const python = ["python3", "/usr/bin/python3"].find((each) => spawnSync(each, ["-c", "import redis"]).status === 0);
 
 test.concurrent.skipIf(python === undefined)(

@@ -23,7 +23,7 @@ test.each([
 ])(
   "the convergence search reports exactly one root cause for the buggy app %s with %o",
   async (name, options, cause) => {
-    // About one schedule in 200 shows the race, so it gets the depth of a default search.
+    // Only about one schedule in 200 exposes the race condition, so that case runs as many schedules as a default search.
     const schedules = name === "libraries" ? 60 : options.bug === "race" ? MIN_SCHEDULES.replicas : 200;
     expect((await search(`apps/${name}`, options, { regions: 3, schedules })).causes).toMatchObject([cause]);
   },

@@ -35,7 +35,6 @@ test("harness explore finds a release without an owner check, and writes a repla
   const ofFirst = await startHarness(["replay", join(searched, "defect-1.json"), "--virtual", "--dry-run"], cwd);
   expect(ofFolder).toMatchObject({ exitCode: 0, stdout: ofFirst.stdout });
 
-  // Whether it happens at these very moments depends on the machine. What is said of it does not.
   const plan = JSON.parse(readFileSync(file, "utf8"));
   plan.rounds[0].faults = [
     {
@@ -56,6 +55,7 @@ test("harness explore finds a release without an owner check, and writes a repla
   const direct = await startHarness(["replay", "./edited.json", "--virtual"], cwd);
   expect([direct.exitCode, direct.stderr]).toEqual([64, expect.stringContaining("needs the proxy")]);
 
+  // Whether the defect reproduces on real processes depends on the machine's timing, so either outcome is accepted.
   const onRedis = await startHarness(["replay", file, "--real", "--json"], cwd);
   expect(onRedis.stderr).toMatch(/(It happens|the defect did not happen) on real processes and a real Redis/);
 

@@ -15,7 +15,7 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }));
 const harness = (args: readonly string[], cwd = folder) =>
   execa(process.execPath, [bin, ...args], { cwd, reject: false });
 
-/** Makes `harness` a command for shells whose PATH starts with the folder. */
+/** Writes a `harness` script into the test folder, for shells whose PATH starts with that folder. */
 function putOnPath(): void {
   const script = `#!/bin/sh\nexec "${process.execPath}" "${bin}" "$@"\n`;
   writeFileSync(join(folder, "harness"), script, { mode: 0o755 });

@@ -79,7 +79,7 @@ test("a lock defect's regression test and replay file both keep the --call expre
   expect(replayed.exitCode, replayed.all).toBe(1);
 });
 
-/** A project with the lock in src/, and with Holdfast and ioredis installed. */
+/** Creates a project with the lock in src/, and with Holdfast and ioredis installed. */
 function makeProject() {
   const cwd = folderForTest();
   for (const folder of ["src", "node_modules"]) mkdirSync(join(cwd, folder));

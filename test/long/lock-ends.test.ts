@@ -60,7 +60,7 @@ describe("an aborted harness run", () => {
     // The duration is recovered from the recorded events.
     const told = await startHarness(["report", "--reporter", "terminal"], cwd);
     expect(told.stdout).toMatch(/seed 1, [\d.]+ m?s in all\./);
-    // What was recorded can be judged and reported anyway.
+    // The recorded events of an interrupted run can still be checked and reported.
     const checked = await startHarness(["check", "--write"], cwd);
     expect(checked.exitCode).toBe(130);
     expect(checked.stdout).toContain("INTERRUPTED");

@@ -61,7 +61,7 @@ const start = (args: readonly string[], cwd: string) =>
     env: { NODE_EXTRA_CA_CERTS: certificate, OWN_PORTS: String(unusedPort) },
   });
 
-/** Every file of a run, as text. */
+/** Returns the contents of all files in harness-results, as one string. */
 function filesOf(cwd: string): string {
   const results = join(cwd, "harness-results");
   if (!existsSync(results)) return "";
@@ -120,7 +120,7 @@ describe("with an external Redis server (--redis)", () => {
     ["with a password", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, ...delay]],
     ["as an ACL user, in a database of its own", () => [`redis://ann:${ENCODED}@127.0.0.1:${server.port}/3`, ...delay]],
     ["over TLS", () => [`rediss://:${ENCODED}@localhost:${tlsPort}/1`, ...delay]],
-    // The certificate is not for this address.
+    // The certificate is not valid for 127.0.0.1, so this URL turns verification off.
     [
       "over TLS, unverified",
       () => [

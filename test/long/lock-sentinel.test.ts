@@ -26,7 +26,7 @@ describe("harness lock with Redis Sentinel", () => {
       "redis-kill(target=node:1, at=0.5s, for=12s)",
     ]);
     expect(faultErrors(run)).toEqual([]);
-    // Only the first failover is certain: the sentinels also replace a new primary that is silent for a second.
+    // Only the first failover is checked, because the sentinels also replace a new primary if it is unresponsive for a second.
     expect(ofLock(run, "failover")[0]?.target).toMatch(/^node:[23]$/);
     const [kill] = ofLock(run, "redis-kill");
     // Sentinels declare a server down only after a second of silence.
@@ -45,7 +45,8 @@ describe("harness lock with Redis Sentinel", () => {
 
   test("reports two holders when the old primary keeps granting locks in a minority partition", async () => {
     const cut = "partition(a=node:1, b=node:2+node:3+sentinel:1+sentinel:2+sentinel:3, at=0.3s)";
-    // The first grants after a slow failover come after their lease, so they are expired holds. The round must outlast them.
+    // After a slow failover, the first grants arrive after their lease has expired, and count as expired holds.
+    // The round must last beyond them.
     const trouble = ["--duration", "12s", "--visibility", "1s", "--ttl", "2500ms", "--keys", "1", "--on-skip", "drop"];
     const faults = `${cut}, refuse(target=client:2-node:1, at=0.3s)`;
     // With one key and overlapping jobs, each side of the partition almost always has a holder, once the lease that was replicated
@@ -77,7 +78,7 @@ describe("harness lock with Redis Sentinel", () => {
   });
 });
 
-/** The Markdown report of the run, which has the advice that the terminal leaves out. */
+/** Returns the run's Markdown report, which includes the advice that the terminal report omits. */
 async function report({ folder }: LockRun): Promise<string> {
   const { exitCode } = await startHarness(["report", folder, "--reporter", "markdown"], folder);
   expect(exitCode).toBe(0);

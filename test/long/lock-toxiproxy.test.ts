@@ -56,7 +56,7 @@ describe("harness lock --toxiproxy", () => {
     const cwd = folderForTest();
     const { exitCode, stdout, stderr } = await startHarness(args, cwd);
     expect({ exitCode, stderr }).toEqual({ exitCode: 69, stderr: expect.stringMatching(/No Toxiproxy answers at/) });
-    // A run that never began has nothing to report, and leaves nothing.
+    // A run that never started prints no report and leaves no files.
     expect(stdout).toBe("");
     expect(readdirSync(join(cwd, "harness-results"))).toEqual([]);
   });

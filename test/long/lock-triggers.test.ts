@@ -77,10 +77,10 @@ describe("faults triggered between a Redis command and its reply", () => {
 });
 
 describe("Redlock when two partitioned clients reach majorities that share one node", () => {
-  // client:1 reaches 1, 2, 3 and client:2 reaches 3, 4, 5: node 3 decides.
+  // client:1 reaches nodes 1, 2 and 3, and client:2 reaches nodes 3, 4 and 5, so node 3 decides who gets a majority.
   const split = "partition(a=client:1, b=node:4+node:5), partition(a=client:2, b=node:1+node:2)";
   const quorum = ["--topology", "redlock", "--lock", "redlock", "--keys", "1", "--ttl", "10s", "--on-skip", "drop"];
-  // Whoever has no lock asks again every 100 ms, for as long as the first hold lasts.
+  // The worker without the lock requests it again every 100 ms, for as long as the first hold lasts.
   const load = ["--rounds", "1", "--duration", "1s", "--workers", "2", "--rate", "600", "--arrivals", "constant"];
   const args = [...load, ...quorum, "--job-time", "constant(1500ms)", "--concurrency", "1", "--no-control"];
   const overlaps = ({ result }: LockRun) =>

@@ -1,4 +1,4 @@
-// `--tests` adapts to a project without a changed line, and reports findings while it runs.
+// `--tests` works on a project without any change to its code, and reports findings while it runs.
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";

@@ -67,7 +67,7 @@ describe("delivering a queued job twice", () => {
       "QUEUE=stream STYLE=unlock-early",
       /^Two workers ran the job concurrently.*released its lock .* before its COMMIT/s,
     ],
-    // This queue sends nothing after the commit.
+    // With a list as the queue, the worker sends no acknowledgement after the commit.
     ["QUEUE=list STYLE=unlock-early", /^Two workers .* before its COMMIT/s],
     ["QUEUE=table STYLE=check", /^Two workers .* twice in labels.*No lock keeps the second worker out/s],
     ["QUEUE=listen STYLE=one-statement", /^Two workers .* twice in labels/],
@@ -87,7 +87,7 @@ describe("delivering a queued job twice", () => {
     ["QUEUE=bullmq STYLE=lock-and-check", [LEASE, DEATH]],
     ["QUEUE=list STYLE=lock-for-ever", [LEASE, DEATH]],
     ["QUEUE=list STYLE=wait-for-lock", [LEASE]],
-    // The pause outlasts this lease many times.
+    // The pause is many times longer than this 700 ms lease.
     ["QUEUE=table STYLE=wait-for-lock LEASE_MS=700", [LEASE]],
   ])("passes the idempotent worker %s, and lists what is not guaranteed", async (variables, expected) => {
     const { exitCode, said, limits } = await run(variables);

@@ -93,7 +93,7 @@ describe("an external Redis server", () => {
     await server.admin.call("ACL", "SETUSER", "ann", "on", ">s@cret", "~holdfast:*", "+@all", "-@dangerous");
     const port = server.port;
     expect((await connect(`redis://:pa%20ss@127.0.0.1:${port}`)).nodes[0]?.version).toBe(server.version);
-    // INFO is a dangerous command: ann may not ask for the version.
+    // INFO is in the ACL category @dangerous, so the user ann cannot read the server's version.
     const asAnn = await connect(`redis://ann:s%40cret@127.0.0.1:${port}`);
     expect(asAnn.nodes[0]?.version).toBe("unknown");
     await asAnn.nodes[0]?.admin.set(`${keyPrefix}1`, "x");

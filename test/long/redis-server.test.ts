@@ -177,7 +177,7 @@ describe("a Redis server started by Holdfast", () => {
     onTestFinished(() => void thief.close());
     let stolen = 0;
     const name = `node:${servers + 1}`;
-    // The server waits until its port is taken.
+    // A wrapper script delays the server's start until the test has taken its port.
     const isTaken = join(folder, "taken");
     const program = join(folder, "slow-redis-server");
     const waiting = `while [ ! -e '${isTaken}' ]; do sleep 0.05; done`;

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest";
 import { judgeMetrics } from "../../../reports/compare/judge.ts";
 import { alarms, bare, family } from "../../unit/reports/compare/simulation.ts";
 
-// The proof that the statistics keep what they promise, on simulated machines.
+// Checks on simulated machines that performance comparisons have the promised false alarm rate and statistical power.
 
 describe("performance comparisons of a configuration with itself", () => {
   it.each([
@@ -14,7 +14,7 @@ describe("performance comparisons of a configuration with itself", () => {
     "raise a false alarm less than 5% of the time with interleaved rounds (machine drift $weather, noise $noise)",
     (machine) => {
       const rate = alarms(1000, (random) => family({ random, ...machine }, 12, "turns"), bare);
-      // 5 % and three standard errors of 1,000 families.
+      // The bound is 5% plus three standard errors for 1,000 simulated comparisons.
       expect(rate).toBeLessThan(0.05 + 3 * Math.sqrt((0.05 * 0.95) / 1000));
     },
   );
@@ -43,8 +43,8 @@ describe("a real performance change between two compared configurations", () => 
     expect(large).toBeGreaterThan(0.9);
   });
 
-  // Of the t-test on 0.955 as many pairs: the efficiency of the signed-rank test for normal noise is 3 / pi (Lehmann,
-  // Nonparametrics, 1975). 2.093 is the 97.5 % point of t with 19 degrees of freedom.
+  // The expected power is that of a t-test on 0.955 times as many pairs, because the signed-rank test has an efficiency of 3 / pi
+  // for normal noise (Lehmann, Nonparametrics, 1975). 2.093 is the 97.5th percentile of t with 19 degrees of freedom.
   it.each([0.4, 0.7, 1])(
     "of %f standard deviations is detected in 20 pairs of benchmark rounds as often as statistical theory predicts",
     (deviations) => {
@@ -52,7 +52,7 @@ describe("a real performance change between two compared configurations", () => 
       const change = Math.expm1(deviations * Math.SQRT2 * noise);
       const one = (random: () => number) => family({ random, weather: 0, noise }, 20, "turns", change).slice(0, 1);
       const theory = normalShare(deviations * Math.sqrt((3 / Math.PI) * 20) - 2.093);
-      // Three standard errors of 800 families at most, and what the approximation is off by.
+      // The tolerance covers up to three standard errors for 800 simulated comparisons, plus the error of the approximation.
       expect(Math.abs(alarms(800, one, bare) - theory)).toBeLessThan(0.075);
     },
   );
@@ -63,7 +63,7 @@ describe("a real performance change between two compared configurations", () => 
   });
 });
 
-/** The share of a normal distribution below z (Abramowitz and Stegun 26.2.17). */
+/** The standard normal cumulative distribution function (Abramowitz and Stegun 26.2.17). */
 function normalShare(z: number): number {
   const t = 1 / (1 + 0.2316419 * Math.abs(z));
   const tail =

@@ -5,15 +5,15 @@ import { MIN_SAMPLES_PER_PERCENTILE } from "../../../harness/statistics/signific
 import type { BaseAndHeadMetric } from "../../../reports/compare/judge.ts";
 import { alarms, bare } from "../../unit/reports/compare/simulation.ts";
 
-// Why a percentile is judged from so many requests a round. Latencies are log-normal, one in twenty is four times as slow,
-// and both rounds of a pair share the machine's weather.
+// These tests justify the minimum number of requests per round for each percentile (MIN_SAMPLES_PER_PERCENTILE).
+// Latencies are log-normal, one request in twenty is four times as slow, and both rounds of a pair share the same machine drift.
 
 const shares = { p50: 0.5, p90: 0.9, p99: 0.99 } as const;
 const rounds = 7;
-/** As many metrics as a short round has: two medians, and the share of the jobs that was done. */
+/** The metrics that are compared for a short round: two medians, and the fraction of jobs that were completed. */
 const family = ["acquire.p50", "response.p50", "achieved"];
 
-/** How often a comparison of seven pairs calls one percentile changed, of `change` more in its first metric. */
+/** Returns how often a comparison of seven pairs of rounds reports a change, if the first metric rises by the fraction `change`. */
 function found(percentile: keyof typeof shares, requests: number, change: number): number {
   const one = (random: () => number): BaseAndHeadMetric[] => {
     const normal = randomNormal.source(random)();
@@ -42,7 +42,7 @@ describe.each(["p50", "p90", "p99"] as const)(
     const requests = MIN_SAMPLES_PER_PERCENTILE[percentile];
 
     it("keeps to a 5% false alarm rate over seven pairs of rounds", () => {
-      // 5 % and three standard errors of 200 comparisons.
+      // The bound is 5% plus three standard errors for 200 comparisons.
       expect(found(percentile, requests, 0)).toBeLessThan(0.05 + 3 * Math.sqrt((0.05 * 0.95) / 200));
     });
 

@@ -136,7 +136,7 @@ test("SQLite libraries on a simulated device use a private in-memory database", 
   const run = await searchFiles(
     {
       "node_modules/better-sqlite3/index.js": "module.exports = class { constructor(path) { this.name = path; } };",
-      // Like the real sql.js, this one names each database by a random number.
+      // Like the real sql.js, this stub names each database with a random number.
       "node_modules/sql.js/index.js": `const names = new Set();
       module.exports = async () => ({ Database: class { isNew = names.size < names.add(Math.random()).size; close() {} } });`,
       "replicas.mjs": defineTags(

@@ -2,7 +2,7 @@ import { expect, it } from "vitest";
 import { replayRecording } from "../../../harness/converge/search/counterexample.ts";
 import { loadAdapter } from "../../unit/workloads/crdts/fixture.ts";
 
-/** Two people type two letters each into an empty text at the same time, and the replicas exchange what they have. */
+/** Two users concurrently type two letters each into an empty text, and then their replicas sync. */
 async function typeTogether(library: string, way: "forwards" | "backwards") {
   const adapter = await loadAdapter(library, library === "automerge" ? { keepsPassages: true } : {});
   const type = (region: "fra" | "cai", value: string, index: number) =>

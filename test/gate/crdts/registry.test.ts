@@ -65,7 +65,7 @@ describe.each(crdtRegistry.filter(({ family }) => family !== "broken").map(({ na
   },
 );
 
-/** Maps and sets as lists, so that JSON shows them. */
+/** Converts maps and sets to arrays, so that their contents appear in JSON. */
 function show(value: unknown): unknown {
   if (value instanceof Map) return [...value].map(([key, part]) => [key, show(part)]);
   if (value instanceof Set) return [...value].sort();

@@ -46,7 +46,7 @@ describe("JUnit of a matrix", () => {
 
   it("a matrix's JUnit report fails the cases that --fail-on selects, except for deliberately broken locks", () => {
     const xml = reported("junit", { ...matrixResult(), status: "failed", config: { failOn: ["broke"] } });
-    // Three cells that broke, and the verdict of the run.
+    // The four failures are the three cells that broke, and the run's overall verdict.
     expect(counts(xml)).toBe('tests="25" failures="4" errors="0" skipped="4"');
     expect(xml).toMatch(/classname="matrix redlock" name="outage"[^>]*>\s*<system-out>hung: hang\./);
     expect(xml).toMatch(/classname="matrix broken\/release-any" name="slow-job"[^>]*>\s*<system-out>/);

@@ -10,7 +10,7 @@ import { context, golden } from "../../fixtures/results/context.ts";
 const examples = Object.entries(exampleResults).map(([name, make]) => ({ name, make }));
 const hostile = Object.entries(hostileResults).map(([name, make]) => ({ name, make }));
 
-/** One page for each kind of result. */
+/** The HTML reports that have a golden file: one for each kind of result. */
 const GOLDEN_PAGES = [
   "app-failed",
   "bench",
@@ -47,8 +47,8 @@ describe.each(examples)("the example result $name", ({ name, make }) => {
       const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
       expect(text).not.toMatch(/undefined|NaN|\[object|Infinity/);
       if (reporter === "html" && !GOLDEN_PAGES.includes(name)) return expectContent(text, result);
-      // The pages' style, script and drawings change often and are looked at in a browser; their words must not.
-      // The bytes of the result in a page depend on the version of zlib.
+      // The snapshot pins a page's text, but not its styles, scripts and charts, which change often and are checked in a browser.
+      // The embedded result is removed too, because its compressed bytes depend on the zlib version.
       const words = reporter === "html" ? structureOf(text.replace(/(?<=data-result=")[^"]+/g, "")) : text;
       await expect(words).toMatchFileSnapshot(golden(`${name}.${reporter}.txt`));
     },
@@ -79,7 +79,7 @@ describe.each(hostile)("the example result $name with malicious text in it", ({ 
   );
 });
 
-/** The page has the verdict, the properties, and every section, paragraph and table cell of the report. */
+/** Asserts that the page contains the report's verdict, its properties, and every section, paragraph and table cell. */
 function expectContent(page: string, result): void {
   const { sections, evidence } = buildReportDocument(result);
   const textsOf = (block): string[] => {
@@ -98,7 +98,7 @@ function expectContent(page: string, result): void {
   expect(expected.filter((text) => !shown.includes(letters(text)))).toEqual([]);
 }
 
-/** Elements, classes, ids and words of a page, a line each; without style, script, drawings and their numbers. */
+/** Reduces a page to its elements, classes, ids and text, one per line. Styles, scripts, charts and the charts' numbers are removed. */
 function structureOf(page: string): string {
   return page
     .replace(/<(style|script)>[\s\S]*?<\/\1>/g, "")

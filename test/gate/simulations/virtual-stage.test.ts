@@ -11,7 +11,7 @@ import { childProcessRpcPort, RpcChannel } from "../../../harness/core/channel.t
 import { IOREDIS, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 import { findAddon } from "../../tools/find-tool.ts";
 
-// One process runs all simulations of this file, as it runs all schedules of a search.
+// One child process runs all simulations in this file, just as one process runs all schedules of a search.
 const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
   serialization: "advanced",
   execArgv: [],
@@ -669,7 +669,7 @@ describe("faults in a simulation", () => {
   };
   const at = { process: "a-1", command: "INCR n", nth: 1 };
 
-  // ioredis sends a command again after a broken connection.
+  // ioredis resends a command after its connection breaks.
   test.each([
     [{ name: "worker-kill" }, ["2 0", "3"], 0.5],
     [{ name: "worker-kill", isBefore: true }, ["1 0", "2"], 0.5],

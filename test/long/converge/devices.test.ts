@@ -34,7 +34,10 @@ test("two merged shards of a sync app's search report the same failures as an un
   expect(mergeRuns(parts, { names: ["list"], schedules: 20 }).crdts[0]).toMatchObject({ events, failed, failures });
 });
 
-/** Fails at the eighth tag, which takes hundreds of attempts to shrink. Each start of a replica blocks its thread for 100 ms. */
+/**
+ * An application whose check fails at the eighth tag, so its counterexample takes hundreds of attempts to shrink.
+ * Each replica blocks its thread for 100 ms when it starts.
+ */
 const SLOW_APPLICATION = defineTags(
   'environment: "node", check: (tags) => Object.keys(tags).length < 8',
   "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);",

@@ -6,7 +6,7 @@ interface Write {
   readonly by: string;
   /** The write's sequence number within its replica, from 0. */
   readonly number: number;
-  /** Lamport time. */
+  /** The write's Lamport timestamp. */
   readonly time: number;
   readonly wallMs: number;
   readonly key: string;

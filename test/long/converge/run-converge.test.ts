@@ -20,7 +20,7 @@ describe("an exhaustive CRDT search that is too large to finish", () => {
 
   test("stops at its time limit as UNKNOWN, and reports its coverage", async () => {
     let result = await run({ ...large, timeMs: 400 });
-    // On a busy machine, the time may be over before the first schedule.
+    // On a busy machine, the time limit can expire before the first schedule runs.
     for (let timeMs = 800; result.crdts[0]!.schedules === 0; timeMs *= 2) result = await run({ ...large, timeMs });
     const { status, statusReason, crdts } = result;
     expect(status).toBe("unknown");
@@ -49,7 +49,7 @@ describe("an exhaustive CRDT search that is too large to finish", () => {
 
   test("reports the failures found before its time limit", async () => {
     const mistaken = { ...large, crdts: [ref("clock-not-saved")] };
-    // On a busy machine, the search needs more time to come to the first failure.
+    // On a busy machine, the search needs more time to reach the first failure.
     let result = await run({ ...mistaken, timeMs: 500 });
     for (let timeMs = 2_000; result.status !== "failed" && timeMs < 60_000; timeMs *= 4)
       result = await run({ ...mistaken, timeMs });
@@ -80,7 +80,7 @@ test("a CRDT search is deterministic for a seed, and a failure can be reproduced
   expect(one.crdts[0]!.failures.length).toBeGreaterThan(0);
   expect(JSON.stringify(other.crdts[0]!.failures)).toBe(JSON.stringify(one.crdts[0]!.failures));
   expect(other.files).toEqual(one.files);
-  // Without a limit of time, shrinking is never cut short.
+  // Without a time limit, shrinking runs to completion, so there is no warning.
   expect(one.warnings).toEqual([]);
   const last = one.crdts[0]!.failures.at(-1)!;
   const single = await run({ crdts: [ref("no-tombstone")], index: last.index });

@@ -190,7 +190,7 @@ describe("the fault proxy's RESP framing", () => {
     const push = ">2\r\n+invalidate\r\n*1\r\n$1\r\nx\r\n";
     let hasAnswered = false;
     const { address } = await scripted("s1", (socket) => {
-      // The two requests may come in one piece or in two.
+      // The two requests may arrive in one chunk or in two, so respond only to the first chunk.
       if (hasAnswered) return;
       hasAnswered = true;
       void (async () => {

@@ -47,7 +47,7 @@ describe("a cron timetable (--due)", () => {
   });
 });
 
-/** Ticks at 100, 200 and 300. @param effects their names, by their times */
+/** Reads the units of a round with ticks at 100, 200 and 300. @param effects effect names, keyed by time */
 function readUnits(effects, downtimes = []) {
   const events = [
     ...[100, 200, 300].map((dueNs) => ({

@@ -57,7 +57,7 @@ test.each([
 
 const mark = (outcome, atNs, detail) => ({ op: "round", outcome, atNs, detail });
 
-/** Ticks at 100 and 200, with a move of the clock at 150. */
+/** Reads the units of a round with ticks at 100 and 200, in which the clock is moved at 150. */
 function readUnits(effectsNs, firstCounts = true) {
   const events = [
     ...[100, 200].flatMap((dueNs) => [

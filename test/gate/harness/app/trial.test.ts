@@ -13,8 +13,13 @@ const NEVER = Number.POSITIVE_INFINITY;
 const JOB_MS = 10;
 
 /**
- * Plays a trial on a fake clock. Two workers take jobs from one queue. The fault comes with two jobs, and `harm` does to the world what it leaves behind:
- * `awayMs` for each worker, `dueMs` for a job of the queue, `isDataStuck`, a worker that `quits` after one more job, or a pool that `refusesEvery` nth job.
+ * Runs a trial on a fake clock, with two workers that take jobs from one queue. Two jobs are added along with the fault.
+ * `harm` applies the fault's lasting damage by setting one of these on the simulated world:
+ * - `awayMs`: how long each worker is unavailable
+ * - `dueMs` of a queued job: how long the job is delayed
+ * - `isDataStuck`: no worker can take a job
+ * - `quits`: the worker that stops after one more job
+ * - `refusesEvery`: every nth job is rejected
  */
 async function play(harm, { plan: stated = {}, expected = {}, canRetire = false, time = undefined } = {}) {
   const plan = { ...basePlan, workers: 2, work: { from: "bullmq", jobs: 2 }, ...stated };

@@ -47,7 +47,7 @@ test("built-in reporters write their files and print", async () => {
   const out = await run(await loadReporters(["terminal", "html", "markdown"], folder));
   expect(readdirSync(folder).sort()).toEqual(["report.html", "report.md"]);
   expect(out.stdout).toContain("set-nx");
-  // The page's place stands at the end of the terminal's report.
+  // report.html is not announced on stderr, because the terminal report ends with its path.
   expect(out.stderr).toBe("Wrote report.md\n");
 });
 
@@ -55,7 +55,7 @@ test("the terminal report mentions report.html only if it exists", async () => {
   expect((await run(await loadReporters(["terminal"], folder))).stdout).not.toContain("report.html");
   expect((await run(await loadReporters(["terminal", "html"], folder))).stdout).toContain("report.html");
   rmSync(join(folder, "report.html"));
-  // Nothing can be written there.
+  // A directory at the temporary file's path makes the write of report.html fail.
   mkdirSync(join(folder, "report.html.partial"));
   expect((await run(await loadReporters(["terminal", "html"], folder))).stdout).not.toContain("report.html");
 });

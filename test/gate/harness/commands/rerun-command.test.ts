@@ -1,4 +1,5 @@
-// Draws options from flags, variables and a configuration file, and reads each printed command back through a shell and the real parser.
+// Generates options as flags, environment variables and a configuration file.
+// Each printed rerun command is then read back through a shell and the real parser.
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -30,7 +31,7 @@ function drawOptions(choices, numRuns) {
   return fc.sample(fc.record({ flags: some, variables: some, inFile: some }), { seed: 1, numRuns, unbiased: true });
 }
 
-/** Yields the request for each draw, and a function that makes the request of a printed command. */
+/** For each generated set of options, yields its request and a function that builds the request for a printed command. */
 async function* drawRequests(name, makeRequest, choices, cwd = folderForTest()) {
   const command = await loadCommand(name);
   const request = async (argv, environment = {}) => {

@@ -48,7 +48,7 @@ describe("a convergence search", () => {
 
   test("stops at its time limit, and does not pass if no schedule ran", async () => {
     const { status, crdts } = await run({ crdts: [ref()], timeMs: 30 });
-    // On a busy machine, the time can be over before the first schedule.
+    // On a busy machine, the time limit can expire before the first schedule runs.
     expect(status).toBe(crdts[0]!.schedules > 0 ? "passed" : "unknown");
     const aborted = await run({ crdts: [ref()], timeMs: 1_000, signal: AbortSignal.abort() });
     expect(aborted.status).toBe("interrupted");

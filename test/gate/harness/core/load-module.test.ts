@@ -30,7 +30,7 @@ test("compiled TypeScript is cached in Holdfast's cache, not in the temporary fo
 
 test("compiled modules are not cached if the cache folder is unwritable", async () => {
   const path = written();
-  // A file is in its place.
+  // The cache folder cannot be created, because its parent is a regular file.
   vi.stubEnv("HOLDFAST_CACHE", join(path, "cache"));
   expect(await loadModule(path)).toMatchObject({ answer: 42 });
   expect(readdirSync(join(folder, "tmp"))).toEqual([]);

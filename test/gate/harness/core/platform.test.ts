@@ -23,7 +23,7 @@ test("without /proc, stopping a program also kills the workers that it started",
   try {
     const lines = [];
     const onLine = (line) => lines.push(line);
-    // Like npm, this launcher ends at SIGTERM and leaves its worker.
+    // Like npm, this launcher exits on SIGTERM and leaves its worker running.
     const command = ["sleep 60 & echo $!; wait"];
     const program = startProgram({ supervisor, command, cwd: ".", env: process.env, onLine });
     await expect.poll(() => lines, { timeout: 30_000 }).toHaveLength(1);

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 
-// What is learned stays in the module, so each test has its own.
+// Detected secrets are kept in module state, so each test imports fresh copies of these modules.
 let secrets: typeof import("../../../../harness/core/secrets.ts");
 let option: typeof import("../../../../harness/core/config/option.ts");
 let variables: typeof import("../../../../harness/core/config/secret-variables.ts");

@@ -19,7 +19,7 @@ function planned(fault: Partial<PlannedFault> & Pick<PlannedFault, "trigger">): 
   return { id: "f1", name: "test-fault", targets: ["worker:1"], parameters: {}, ...fault };
 }
 
-/** The driver needs only the names of nodes and workers. */
+/** Creates stub nodes or workers. The fault driver needs only their names. */
 const named = (kind: string) => numbered(kind, 4).map((name) => ({ name })) as never[];
 
 /** Creates a fault driver whose stub fault logs each injection and healing. */

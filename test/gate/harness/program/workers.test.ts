@@ -16,7 +16,7 @@ test("the excerpt of a worker's output keeps an error's message and drops its lo
   expect(quotedLines(lines)).toBe(" Its last lines:\n  Error: the package ioredis is not installed\n  Node.js v20");
 });
 
-/** Starts `sh -c SCRIPT` as each worker. `told` has what is recorded. */
+/** Starts `count` workers that each run `sh -c SCRIPT`. `told` contains the recorded events. */
 function startScript(script: string, count: number) {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-workers-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));

@@ -193,7 +193,7 @@ test.each([
   { hooks: true, immediates: true },
 ])("import() in a simulated process takes no virtual time: %o", async ({ hooks, immediates }) => {
   const own = fs.mkdtempSync(join(folder, "modules-"));
-  // Vitest would replace an `import()` in this file.
+  // The `import()` is in a separate file, because Vitest would rewrite it in a test file.
   fs.writeFileSync(join(own, "lock.cjs"), 'module.exports = async () => (await import("./a.mjs")).value;');
   fs.writeFileSync(join(own, "a.mjs"), 'export { value } from "./b.cjs";');
   fs.writeFileSync(join(own, "b.cjs"), "exports.value = 7;");

@@ -8,7 +8,7 @@ import {
   type RoundTrip,
 } from "../../../../harness/statistics/clock-alignment.ts";
 
-/** A clock that runs a little wrong, from a zero of its own. Times in ns of the true time. */
+/** A clock with its own origin and a small drift. Times are in nanoseconds of true time. */
 interface Clock {
   zeroNs: number;
   drift: number;
@@ -17,7 +17,7 @@ const read = ({ zeroNs, drift }: Clock, trueNs: number) => zeroNs + trueNs * (1 
 
 const EVERY_NS = 200e6;
 
-/** Round trips of one side: what the server says lies anywhere between the question and the answer. */
+/** Generates one host's round trips to the server. The server reads its clock at any point between the request and the reply. */
 function tripsOf(
   clock: Clock,
   {
@@ -36,7 +36,7 @@ function tripsOf(
   });
 }
 
-/** A step of the server's own clock. */
+/** A jump of the server's clock. */
 interface Step {
   atNs: number;
   byNs: number;
@@ -72,7 +72,7 @@ describe("aligning two clocks through one server", () => {
         });
         for (let trueNs = fromNs; trueNs <= toNs; trueNs += 50e6) {
           const laid = read(other, trueNs) + alignment.offsetNs;
-          // Two ns: what doubles lose at 1e14.
+          // The extra 2 ns allow for floating-point rounding at values near 1e14.
           expect(Math.abs(laid - read(own, trueNs))).toBeLessThanOrEqual(boundNs + 2);
         }
       }),

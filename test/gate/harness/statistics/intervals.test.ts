@@ -14,7 +14,7 @@ describe("the 95% upper confidence bound of a failure rate", () => {
   });
 
   test("at the failure rate that upperBound95 returns, seeing at most the observed count has probability 0.05", () => {
-    // Known: 5 of 100 is bounded by 10.225 %, 1 of 20 by 21.611 %.
+    // Reference values: the upper bound is 10.225% for 5 of 100, and 21.611% for 1 of 20.
     expect(upperBound95(5, 100)).toBeCloseTo(0.10225, 4);
     expect(upperBound95(1, 20)).toBeCloseTo(0.21611, 4);
     for (const [seen, n] of [
@@ -32,7 +32,7 @@ describe("the 95% upper confidence bound of a failure rate", () => {
   });
 });
 
-/** P(X <= seen) of a binomial, summed term by term. */
+/** The binomial cumulative probability P(X <= seen), summed term by term. */
 function binomialUpTo(seen: number, n: number, p: number): number {
   let term = (1 - p) ** n;
   let sum = term;

@@ -80,7 +80,7 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
     const fast = (change: number) => {
       const result = noisyLockResult({ seed: 3, rounds: 12, noise: 0.001, change: -0.9 });
       const [arm] = result.arms.filter(({ role }) => role === "lock");
-      // 60 µs, and 20 % more of it: 12 µs.
+      // The latency is 60 µs, so a 20% increase is only 12 µs.
       for (const round of arm?.rounds ?? []) round.acquire.p50Ms = 0.06 * (1 + change) + round.round * 1e-5;
       return result;
     };
@@ -135,7 +135,7 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
 describe("comparing runs with only 20 requests per round", () => {
   const short = (options: Partial<Parameters<typeof noisyLockResult>[0]> = {}) =>
     noisyLockResult({ seed: 1, rounds: 8, samples: 20, noise: 0.005, ...options });
-  /** Only the slowest tenth of the requests is slower. */
+  /** Returns a result in which only the slowest 10% of requests are slower, by `factor`. */
   const slowTail = (factor: number, rounds = 8) => {
     const result = short({ seed: 2, rounds });
     for (const { acquire } of result.arms.find(({ role }) => role === "lock")?.rounds ?? []) {
@@ -181,7 +181,7 @@ describe("comparing runs with only 20 requests per round", () => {
       expect(reported(reporter, result), reporter).toMatch(/acquire p90/);
     expect(reported("github", result)).toBe("");
     expect(compared(short(), slowTail(2), { strict: true }).status).toBe("unknown");
-    // Better is no reason for doubt.
+    // A faster tail does not make the verdict inconclusive.
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
   });
 

@@ -1,4 +1,4 @@
-// Making the head worse never improves the exit code.
+// Property test: making the head run's result worse never improves the exit code of a comparison.
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
@@ -50,7 +50,7 @@ const setState = (state, from) => (head, at) => {
 };
 const ofTable = { untested: setState("not tested", ["held"]), violated: setState("violated", ["held", "not tested"]) };
 
-/** One round, or all of them. */
+/** Selects all rounds if `at` is even, and a single round otherwise. */
 const some = (rounds, at) => (at % 2 === 0 ? rounds : [pick(rounds, at >> 1)]);
 const loadOf = (head, at) => pick(head.sweep?.points ?? head.arms, at >> 2);
 const inRounds = (change) => (head, at, factor) => {
@@ -129,7 +129,7 @@ const KINDS = {
   },
 };
 
-/** JSON also parts the objects that the fixtures share. */
+/** Copies a result through JSON, which also separates objects that are shared within the fixtures. */
 const copy = (result) => JSON.parse(JSON.stringify(result));
 
 test.each(compareResultSchema.shape.of.options)(

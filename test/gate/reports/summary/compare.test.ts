@@ -108,7 +108,7 @@ describe("the changes of a comparison", () => {
       ...metric,
       ...(metric.gated ? { verdict: "inconclusive" as const, lo: -0.1, hi: 0.1, threshold: 0.05 } : {}),
     }));
-    // An interval that is twice too wide takes four times as many pairs.
+    // Halving the width of a confidence interval takes four times as many pairs.
     expect(suggestMoreComparisonRounds({ ...comparison, metrics })).toBe(
       "About 50 pairs (7 min) would detect a change of ±5.0%.",
     );

@@ -71,7 +71,7 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
           seen.push(delivery);
           await delivery.ack();
         },
-        // On a busy machine, a short lease would end before the acknowledgement.
+        // On a busy machine, a short visibility timeout would expire before the job is acknowledged.
         { consumer, visibilityMs: 600_000 },
       );
     }

@@ -37,7 +37,7 @@ const resolve = (options, ...more) =>
 const dryRun = async (options, command = node) =>
   JSON.parse((await prepareAppRun(resolve(options), command, context)).planText());
 
-/** Empty: the command line is accepted. */
+/** Returns the usage error's message, or an empty string if the command line is accepted. */
 async function findRefusal(options, command = node) {
   try {
     await validateAppOptions(resolve(options), command, context);
@@ -48,7 +48,7 @@ async function findRefusal(options, command = node) {
   }
 }
 
-/** A value for each option. It is the one that a user writes who is advised to add the option. */
+/** A sample value for each option: the value that a user would write when an error message suggests the option. */
 const SAMPLES = {
   ...{
     workers: "2",
@@ -69,13 +69,13 @@ const SAMPLES = {
 };
 const keyOf = (flag) => Object.keys(SAMPLES).find((key) => `--${flagName(key)}` === flag);
 
-/** The options that choose the mode, and no others. */
+/** Returns only the options that select the mode. */
 const choose = ({ work, isVirtual }) => ({ ...(work === "actions" && { scenario }), ...(isVirtual && { virtual }) });
 const makeValid = (mode) => ({ ...choose(mode), ...(mode.work === "jobs" && { effect }) });
-/** The fault `redeliver` needs jobs that the run adds. */
+/** Adds a queue to a mode's valid options, because the fault `redeliver` needs jobs that the run itself adds. */
 const withQueue = (mode) => ({ ...makeValid(mode), ...(mode.work === "jobs" && { bullmq: "q" }) });
 
-/** Each way to follow the advice of a refusal, with the option that it adds or, for `--virtual`, leaves out. */
+/** Lists each way to follow a usage error's advice: the flag to add (or, for `--virtual`, to remove), and the resulting options. */
 function listAdvised(refusal, options) {
   const lists =
     refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it with|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
@@ -94,12 +94,12 @@ function listAdvised(refusal, options) {
   return dropped ? [...ways, { flag: "--virtual", next: real }] : ways;
 }
 
-/** Whether the refusal undoes an advice about this flag. */
+/** Whether a usage error contradicts earlier advice to add this flag (or, for `--virtual`, to remove it). */
 function undoes(refusal, flag) {
   if (flag === "--virtual") return /--virtual|virtual time|a real run|warm processes|does not work/.test(refusal);
   const names = new RegExp(`${flag}(?![\\w-])`);
   const isRival = / both /.test(refusal) && names.test(refusal);
-  // A refusal that asks for a further option, or for other values, offers to leave this one out only as a second way.
+  // An error that asks for another option or other values is no contradiction: it suggests removing the flag only as an alternative.
   return (
     isRival ||
     new RegExp(`(Leave out|Remove) ${names.source}|--virtual, or leave out ${names.source}`, "").test(refusal)
@@ -122,7 +122,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
   });
 
   test("each mode of harness app rejects unsupported options and faults by name, and accepts ignored ones", async () => {
-    // These options choose another mode.
+    // These options are skipped, because they select another mode.
     const choosers = ["tests", ...(mode.isVirtual ? [] : ["start", "bullmq"])];
     for (const key of mode.refuses.flatMap(({ options }) => options).filter((key) => !choosers.includes(key)))
       expect(await findRefusal({ ...makeValid(mode), [key]: SAMPLES[key] })).toContain(`--${flagName(key)}`);
@@ -144,7 +144,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
       ...[{ env: "MAIL={effects}" }, { effect: "sent" }, { start: "python3 add.py" }, { onlyFaults: "worker-clock" }],
     ];
     const starts = [choose(mode), makeValid(mode)];
-    // Each option meets one of each kind that can make an advice wrong.
+    // Each option is combined with one example of each kind of option that can make the advice wrong.
     const backgrounds = [{}, { due: "1h" }, { bullmq: "q" }, { start: "python3 add.py" }, { schedules: "3" }];
     backgrounds.push({ topology: "cluster" }, { effectCommand: "cat rows" }, { effectHttp: "path" }, { never: "A" });
     const lines = starts.flatMap((start) =>
@@ -154,7 +154,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
     for (const command of [node, python])
       for (const options of lines) {
         const refusal = await findRefusal(options, command);
-        // What stands in the way of the other mode is no advice for this one.
+        // Only the first line is advice for this mode. Later lines say what prevents the use of the other mode.
         for (const { flag, next } of listAdvised(refusal.split("\n")[0], options)) {
           const second = (await findRefusal(next, command)).split("\n")[0];
           if (undoes(second, flag)) expect.fail(`${JSON.stringify([options, command])}\n1. ${refusal}\n2. ${second}`);

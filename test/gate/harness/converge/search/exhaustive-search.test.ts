@@ -12,7 +12,7 @@ import {
 } from "../../../../../harness/converge/search/exhaustive-search.ts";
 import { documentAdapter } from "../../../../fixtures/converge/document.ts";
 
-/** Runs one part of all schedules up to a depth, including the shorter schedules. */
+/** Searches one part of the schedules up to a given depth, including the shorter schedules. */
 function searchPart(adapter: CrdtAdapter, part: ExhaustivePart) {
   const search = new ExhaustiveSearch(adapter, part);
   search.advance();
@@ -25,13 +25,14 @@ const whole = (changed: Partial<ExhaustiveOptions> = {}) =>
 
 describe("an exhaustive CRDT search", () => {
   test("runs the empty schedule and each one-event schedule at depth 1", () => {
-    // set, increment, add, remove, four clock steps, four sends, restart: 13 in each of 3 regions.
+    // Each of the 3 regions has 13 events: set, increment, add, remove, four clock steps, four sends and restart.
     expect(whole({ depth: 1, symmetry: false }).schedules).toBe(1 + 39);
     expect(whole({ depth: 1 }).schedules).toBe(1 + 11);
   });
 
   test("also tries more keys, decrements, deletions, data loss and partitions when its alphabet option is 'full'", () => {
-    // 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends, restart, amnesia, one link.
+    // Each region has 21 events: 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends, restart, amnesia and
+    // one link.
     expect(whole({ depth: 1, symmetry: false, alphabet: "full" })).toMatchObject({ schedules: 1 + 63, failed: {} });
     expect(whole({ depth: 2, alphabet: "full" })).toMatchObject({ failed: {} });
   });

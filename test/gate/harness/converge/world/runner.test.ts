@@ -192,7 +192,7 @@ describe("a delta CRDT whose delta export returns nothing", () => {
 
 type Increments = ReadonlyMap<string, number>;
 
-/** A counter that is the sum of all increments it has seen. It has no delta for the versions that `silentFor` names. */
+/** A counter whose value is the sum of all increments it has seen. It returns no delta for the versions that `silentFor` selects. */
 function loggedCounter(
   kinds: readonly ("delta" | "full")[],
   silentFor: "unknown versions" | "all versions",
@@ -225,7 +225,7 @@ function loggedCounter(
   };
 }
 
-/** A copy with 0 for every -0. */
+/** Returns a deep copy in which every -0 is replaced with 0. */
 function unsigned(value: unknown): unknown {
   if (Object.is(value, -0)) return 0;
   if (Array.isArray(value)) return value.map(unsigned);

@@ -44,7 +44,7 @@ const stop: PlannedFault = {
 const planned = (faults: PlannedFault[] = [stop], over: Partial<LockPlan> = {}) =>
   planOf({ rounds: [1, 2].map((round) => ({ round, order: [0, 1], arrivals: [], faults })), ...over });
 
-/** A round of ten jobs, 1 s apart; those listed are executed twice, at the same time. */
+/** Builds a round of ten jobs, 1 s apart. The jobs listed in `twice` are executed by two workers concurrently. */
 function roundOf(arm: string, round: number, { twice = [] as number[], faults = true } = {}): ArmRound {
   const events: HistoryEvent[] = [
     milestone(0, "load-start"),
@@ -98,7 +98,7 @@ function resultOf(plan: LockPlan, armRounds: ArmRound[], over: Partial<LockRunMe
   });
 }
 
-/** A second worker asks for the lock of the first job, and is refused. */
+/** Adds a second worker's refused request for the first job's lock. */
 function contested({ arm, round, events }: ArmRound): ArmRound {
   const refused = attempt(2, [150, 151], { job: "j0", key: "k-j0", attempt: 9 }).map((one) => ({ ...one, arm, round }));
   return { arm, round, events: [...events, ...refused].sort((a, b) => a.atNs - b.atNs) };
@@ -158,7 +158,7 @@ describe("a lock result's metrics", () => {
   });
 
   test("the acquire latency measured outside faults excludes a paused worker's calls, but not other workers' calls", () => {
-    // Worker 1 is stopped from 2 s to 3 s: its acquisition at 2.1 s is out. Worker 2 acquires at 2.3 s in the control.
+    // Worker 1 is paused from 2 s to 3 s, so its acquire at 2.1 s is excluded. Worker 2's acquire at 2.3 s in the control arm counts.
     expect(lock?.acquireOutsideFaults.count).toBe(18);
     expect(control?.acquire.count).toBe(26);
     expect(control?.acquireOutsideFaults.count).toBe(24);
@@ -275,7 +275,7 @@ describe("a lock run's status", () => {
       const detail = { id, name, target: targets.join(" ") };
       return [fault(atMs, "inject", detail), fault(atMs + forMs, "heal", detail)];
     });
-    // These jobs run while the workers are cut off from the server, and while no worker stands still.
+    // These jobs run while the workers are cut off from the server, but no worker is paused.
     const cutOff = [0, 1, 5, 6];
     const rounds = [1, 2].flatMap((round) =>
       ["none", "set-nx"].map((arm) => {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 import { currentSimulation } from "../../../../../harness/simulation/time/current-simulation.ts";
 
-// Every test file runs in a process of its own, so that this harms no other.
+// prepareThread replaces globals. This affects no other test file, because each file runs in its own process.
 await prepareThread();
 const { SimulatedServer } = await import("../../../../../harness/simulation/servers/servers.ts");
 const { Queue, Worker } = await import("bullmq");

@@ -5,7 +5,7 @@ import type { LockModule } from "../../../../../harness/contracts/lock-adapter.t
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
-// Every test file runs in a process of its own, so that this harms no other.
+// prepareThread replaces globals. This affects no other test file, because each file runs in its own process.
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
 const { computeLockOrBaselineMetrics } = await import("../../../../../harness/lock/result/arm-figures.ts");
@@ -29,7 +29,7 @@ const slowedBy =
     return lock;
   };
 
-/** The figures of 4 s in which 20 jobs arrive each second. A worker does one job at a time. */
+/** Returns the metrics of a 4 s round in which 20 jobs arrive per second. Each worker runs one job at a time. */
 async function measure({ workers = 1, jobMs = 100, lockMs = 0, sharedKey = "", slow = "acquire" }) {
   const arm = {
     name: "set-nx",

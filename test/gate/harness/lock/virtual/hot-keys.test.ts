@@ -17,7 +17,7 @@ const { default: lastHolderWins } = await import("../../../../fixtures/locks/kno
 const setNx = await loadWorkload<LockModule>("locks/set-nx#set-nx");
 const job = await loadWorkload<Job>("jobs#email");
 
-/** Workers compete for one second. Timers are exact, so a hold takes 5 ms, and one key allows 200 grants. */
+/** Lets workers compete for locks for one second. Timers are exact, so each hold takes 5 ms and one key allows 200 grants. */
 async function compete({ createLock }: LockModule, { workers = 4, keys = 1 } = {}) {
   const plan = planOf({
     workers,
@@ -43,14 +43,14 @@ test("with four workers on one hot key, a FIFO lock is reported as fair, and eac
   expect(result.status).toBe("passed");
   expect(hotKeys.fairness).toBeGreaterThan(0.99);
   expect(hotKeys.retries).toBe(0);
-  // A hand-over is two packets of 30 to 100 µs: the release, and the signal.
+  // A handover takes two packets of 30 to 100 µs each: the release, and the signal to the next holder.
   expect(hotKeys.handOver.p50Ms).toBeGreaterThan(0.06);
   expect(hotKeys.handOver.maxMs).toBeLessThan(0.21);
   expect(arm.grant!.p50Ms).toBeGreaterThan(15);
   expect(hotKeys.longestStarvationMs).toBeLessThan(17);
   expect(hotKeys.shareOfCeiling).toBeGreaterThan(5 / 5.21);
   expect(Math.abs(arm.cyclesPerSecond! - 200 * hotKeys.shareOfCeiling)).toBeLessThan(1.5);
-  // RPUSH, BLPOP, and a script with three commands.
+  // Each job takes six commands: RPUSH, BLPOP, and a script that calls three commands.
   expect(commandsPerJob(arm)).toBeCloseTo(6, 1);
   expect(notes).not.toMatch(/unfair|retries|limit/);
 });
@@ -77,7 +77,7 @@ test("the report mentions a round in which no worker acquired the lock", async (
 
 test("a non-blocking lock is retried at the reported interval, at one command per retry", async () => {
   const { result, arm, hotKeys, notes } = await compete(setNx);
-  // Three workers wait at any time, and each asks about every 10.5 ms.
+  // Three workers are waiting at any time, and each retries about every 10.5 ms.
   expect(hotKeys.retries).toBeGreaterThan(250);
   expect(hotKeys.retries).toBeLessThan(310);
   const refusals = arm.acquire.count - arm.grant!.count;

@@ -4,7 +4,7 @@ import { prepareThread } from "../../../../../harness/simulation/node/replace-gl
 const { prepareLockForSearch } = await import("../../../../../harness/commands/explore/explore.ts");
 const { findMatrixLocks } = await import("../../../../../harness/commands/workloads.ts");
 const subject = await prepareLockForSearch((await findMatrixLocks(["set-nx"], "."))[0]);
-// Every test file runs in a process of its own, so that this harms no other.
+// prepareThread replaces globals. This affects no other test file, because each file runs in its own process.
 await prepareThread();
 const { planOfSchedule } = await import("../../../../../harness/lock/explore/play.ts");
 const { ScheduleRunner } = await import("../../../../../harness/lock/explore/runner.ts");

@@ -5,7 +5,7 @@ import type { LockPlan, PlannedArm } from "../../../../../harness/contracts/lock
 import type { WorkloadModules } from "../../../../../harness/lock/worker/connected-worker.ts";
 import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
-// Every test file runs in a process of its own, so that this harms no other.
+// prepareThread replaces globals. This affects no other test file, because each file runs in its own process.
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
 const { judgeLock } = await import("../../../../../harness/lock/judge.ts");
@@ -27,7 +27,7 @@ async function workloads(lock: string): Promise<WorkloadModules> {
 
 type Faults = LockPlan["rounds"][number]["faults"];
 
-/** Six jobs on one key, one after the other: three workers, leases of a second. */
+/** Plans six sequential jobs on one key, with three workers and a TTL of 1 s. */
 function planOf(name: string, faults: Faults): LockPlan {
   const arm: PlannedArm = { name, role: "lock", lock: { name, path: `${name}.ts`, options: {} }, look: true };
   return {
@@ -145,7 +145,7 @@ test("a simulated lock run records byte-identical events for the same seed, and 
 });
 
 /**
- * A lock that runs a function. It takes no notice of the TTL that it is asked for, and gives its key 800 ms, or another time when it renews it.
+ * A withLock-style lock that ignores the requested TTL. It sets a TTL of 800 ms when it acquires, and `renewedMs` when it renews.
  */
 async function ownTtl(renews: boolean, renewedMs = 800): Promise<WorkloadModules> {
   const { Redis } = await import("ioredis");

@@ -261,7 +261,7 @@ test("restarting simulated Redis closes its connections, and can lose recent wri
   client.send("SET new c");
   model.crash();
   expect(client.isClosed()).toBe(true);
-  // A replica that was 5 ms behind takes over.
+  // Simulate a failover to a replica that was 5 ms behind.
   model.start(1_005);
   expect(connect().send("MGET old new")).toBe("*2 $1 a $-1");
   model.crash();
@@ -422,7 +422,7 @@ test.runIf(hasRedis)(
       /^-ERR unknown (sub)?command '/.test(send(`${name.replace("|", " ")} 1 2 3`)),
     );
     expect(names.length).toBeGreaterThan(200);
-    // Clients send these two when they connect, and go on after the error.
+    // CLIENT SETINFO and CLIENT CAPA may be unknown: clients send them when they connect, and ignore the error.
     expect(unknown.filter((name) => !/^client.(setinfo|capa)$/.test(name))).toEqual([]);
   },
 );
