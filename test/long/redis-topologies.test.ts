@@ -58,7 +58,7 @@ function relays(): NodeNetwork & { seen: Set<string>; cut(name: string): void } 
   return {
     seen,
     sourceAddress: (name) => `127.0.${kinds.indexOf(name.split(":")[0]!)}.${name.split(":")[1]}`,
-    /** From now on, the node is unreachable for everyone. */
+    /** Makes a node permanently unreachable for all clients and other nodes. */
     cut(name) {
       listeners.find((listener) => (listener as { node?: string }).node === name)?.close();
       for (const socket of sockets.get(name) ?? []) socket.destroy();

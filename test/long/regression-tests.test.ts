@@ -23,7 +23,7 @@ const RUNNERS = {
 const lock = readFileSync("test/fixtures/locks/plain-client.mjs", "utf8");
 const badCounter = JSON.stringify(resolve("test/fixtures/converge/bad-counter.mjs"));
 
-/** Searches, and copies the test from the folder of the run, as the manual says. */
+/** Runs `harness explore`, and copies the generated regression test out of the run's folder, as the manual describes. */
 async function exploreAndCopy(cwd, args, nameTest) {
   const { stdout, stderr } = await node(cwd, [bin, "explore", ...args, "--seed", "1", "--cores", "1", "--json"]);
   expect(stdout, stderr).not.toBe("");
@@ -53,7 +53,7 @@ const SUBJECTS = {
     files: counter,
     async emit(cwd) {
       const file = await exploreAndCopy(cwd, ["count.sim.mjs"], ({ counterexample }) => counterexample.test);
-      // After a fix, the test would search for as long as a search takes by default.
+      // Limit the number of schedules. Otherwise, once the bug is fixed, the test would take as long as a default search.
       const text = readFileSync(join(cwd, file), "utf8");
       writeFileSync(join(cwd, file), text.replace("counterexample }", "counterexample, schedules: 50, cores: 1 }"));
       return file;
@@ -98,7 +98,7 @@ test.for(combinations)(
 );
 
 test("a saved counterexample omits secrets, and its replay reads them from the environment", async () => {
-  // A fault names the key of its command, unless the key looks like an id.
+  // A saved fault contains its command's key unless the key looks like an id, so this secret must not look like one.
   const secret = "unguessablecounter";
   const env = { COUNTER_TOKEN: secret };
   const files = Object.entries(counter(false)).map(([name, text]) => [name, text.replaceAll("hits", secret)]);

@@ -20,7 +20,7 @@ test("a testRedis() cluster routes redirects through the proxy, loses the last w
     const node = new Redis(url);
     expect(await node.cluster("INFO").finally(() => node.disconnect())).toContain("cluster_slots_assigned:16384");
   }
-  // "b", "c" and "a" are on the three primaries, in this order.
+  // The keys "b", "c" and "a" hash to the first, second and third primary.
   for (const key of ["b", "c", "a"]) await client.set(key, "old");
   const nodesOfWrites = async () => (await redis.commands()).flatMap(({ name, node }) => (name === "SET" ? node : []));
   expect(await nodesOfWrites()).toEqual(["node:1", "node:2", "node:3"]);

@@ -93,7 +93,7 @@ test("a long virtual lock run stops at its first failing segment, and keeps only
   const args = ["lock", "--no-control", "--faults", "none", "--keys", "1", "--rate", "120", "--duration", "9s"];
   const { stdout } = await startHarness([...args, "--seed", "1", "--dry-run", "--json"], folderForTest());
   const plan = parseLockPlan(JSON.parse(stdout));
-  // From the third part on, jobs outlive their lease.
+  // From the third segment on, the TTL is 1 ms, so jobs outlive their lease.
   const planOf = (part: number) => (part < 3 ? plan : { ...plan, ttlMs: 1 });
   const parts = [];
   const supervisor = await startSupervisor({ runId: randomUUID() });

@@ -30,13 +30,13 @@ test("the generated CI workflow passes in a fresh clone without root, after inst
   writeFileSync(join(project, ".gitignore"), "node_modules\nharness-results\n");
   writeFileSync(join(project, "package.json"), "{}");
   const [install] = /^mkdir -p vendor[^`]+/m.exec(readFileSync("README.md", "utf8"));
-  // Packing must not replace the build that other tests are running.
+  // --ignore-scripts keeps packing from replacing the build that other tests are using.
   await develop(`git init -b main; ${install.replace("/path/to/clone", `'${process.cwd()}' --ignore-scripts`)}`);
   await develop("npx --no-install harness converge --crdt pn-counter --schedules 100 --threads 1 --seed 1");
   expect((await develop("npx --no-install harness init --ci")).stdout).not.toContain("Warning");
   await develop(`${COMMIT}; touch app.js; ${COMMIT}; git clone . '${clone}'; rm -r vendor node_modules`);
 
-  // The runner has no npm configuration, so it takes the registry's packages from the cache.
+  // The simulated CI runner has no npm configuration, so it installs registry packages offline, from the cache.
   const env = { ...npm, npm_config_offline: "true", PATH: process.env.PATH, HOME: home, RUNNER_TEMP: home, CI: "true" };
   if (user.uid) await execa("chown", ["-R", `${NOBODY}:${NOBODY}`, home]);
   const { gate, compare } = parse(readFileSync(join(clone, ".github/workflows/holdfast.yml"), "utf8")).jobs;

@@ -12,7 +12,7 @@ const crashing = (code) =>
   );
 
 test("a crash that occurs only in virtual time is UNKNOWN and attributed to the simulator", async () => {
-  // Code takes no virtual time.
+  // Running code takes no virtual time, so this program throws only in the simulator.
   const code =
     'const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");';
   const { status, properties } = await crashing(code);

@@ -7,7 +7,7 @@ const pagesIn = (folder) =>
     .filter((name) => name.endsWith(".md"))
     .map((name) => `${folder}/${name}`);
 const read = (path) => readFileSync(path, "utf8").replace(/<!--.*?-->/gs, "");
-/** Code counts, too. The rules of a table do not. */
+/** Counts a page's words, including those in code, but not a table's separators. */
 const countWords = (path) => read(path).match(/\S*[\p{L}\p{N}]\S*/gu).length;
 const sum = (paths, count) => paths.reduce((all, path) => all + count(path), 0);
 

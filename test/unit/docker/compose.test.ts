@@ -11,7 +11,7 @@ const read = (...path: string[]) => readFileSync(join(docker, ...path), "utf8");
 const duration = z.string().regex(/^(\d+(us|ms|s|m|h))+$/);
 const text = z.string().min(1);
 
-/** The part of the Compose specification that the files use; what is not in it is a mistake. */
+/** The subset of the Compose specification that the generated files use. Any other field is an error. */
 const serviceSchema = z.strictObject({
   image: z.string().regex(/^[a-z0-9./-]+(:[\w.-]+)?$/),
   build: z.strictObject({ context: text, dockerfile: text }).optional(),
@@ -59,7 +59,7 @@ test("each Redis topology has a generated Docker Compose file that is up to date
   const made = composeFiles();
   expect(Object.keys(made)).toEqual(topologies.map(({ name }) => `compose/${name}.yaml`));
   for (const [name, contents] of Object.entries(made)) {
-    // Made anew by: npx jiti docker/write.ts
+    // To regenerate the files, run: npx jiti docker/write.ts
     expect(read(name)).toBe(contents);
   }
 });

@@ -95,7 +95,7 @@ test("compare() and replay() reject null or an unawaited promise, and say what t
 const folder = mkdtempSync(join(tmpdir(), "holdfast-replay-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-/** A counter that takes what it receives for its own, or, mended, the greater. */
+/** The source of a counter CRDT. `merge` is its new count on receipt: the received count (a bug), or the greater of the two (fixed). */
 const type = (merge: string, fields = "") => `
   const replica = (count) => ({
     apply({ amount }) { count += amount; },
@@ -109,7 +109,7 @@ const type = (merge: string, fields = "") => `
     encodings: [{ name: "state", kind: "full" }], create: () => replica(0), load: (saved) => replica(saved),
   });`;
 
-// cai adds 1, fra sends 0 to cai, cai receives it.
+// Region cai adds 1, and then receives the count 0 from region fra.
 const counterexample = {
   schema: "harness.counterexample/2" as const,
   crdt: { name: "mine", argument: "./mine.mjs" },

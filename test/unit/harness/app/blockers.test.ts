@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { PersistentKeys } from "../../../../harness/app/infer/persistent-keys.ts";
 import { CALM, judgeStories, mark, stuckUntil, trialOf } from "./judge-stories.ts";
 
-/** The mark that a round records after these commands, each written as `ms worker command`. */
+/** Returns the `lasting-keys` mark that a round records after these commands, each written as `ms worker command`. */
 function markKeys(lines: readonly string[]): string {
   const keys = new PersistentKeys();
   for (const line of lines) {

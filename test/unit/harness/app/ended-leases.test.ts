@@ -7,7 +7,7 @@ describe("a Redis command on a lock whose lease has expired", () => {
   const RELEASE = "call('del')";
   const grant = "0 1 a SET lock 7f3a9c2e NX PX 500";
 
-  /** Each line is `ms worker connection command`. */
+  /** Returns the lock operations that are detected in these commands, each written as `ms worker connection command`. */
   function readSteps(lines: string[]) {
     const read = createLockOperationDetector();
     return lines.flatMap((line) => {
@@ -66,7 +66,7 @@ describe("a Redis command on a lock whose lease has expired", () => {
   );
 });
 
-/** Job `n` begins at `n` times 10 s, under a lease of 1 s. */
+/** Returns the story of job `n`, which starts at `n` times 10 s and takes a lock with a 1 s lease. */
 function job(n: number, key: string, end?: string, tookMs = 2_000, ender = 1): string {
   const [startMs, endMs] = [n * 10_000, n * 10_000 + tookMs];
   return `${startMs} 0 adds ${n};; ${startMs} 1 locks ${key} 1000;; ${endMs} 1 does ${n};; ${end ? `${endMs} ${ender} ${end} ${key}` : ""};;`;

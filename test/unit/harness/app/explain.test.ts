@@ -9,7 +9,10 @@ const calmStory = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks
 const ended = (story: string, end = "drained") =>
   `0 0 mark step {"name":"crash"};; ${story};; 90000 0 mark healed;; 90001 0 mark ${end}`;
 
-/** The result of a round with faults after a calm one. Without `story`, there is only the baseline. Without the mark `trials`, it is a history of a release. */
+/**
+ * Judges a baseline round, followed by a round with faults if `story` is given.
+ * A story without a `trials` mark is read as a history from an older release.
+ */
 function judge(story: string | undefined, stated = {}, calm = calmStory) {
   const end = story?.includes("mark stuck") ? "gave-up" : "drained";
   const rounds = [roundOf(1, ended(calm)), ...(story === undefined ? [] : [roundOf(2, ended(story, end))])];
@@ -83,7 +86,7 @@ describe("a job that ran twice", () => {
     ["worker ended", killed],
     ["renewal stopped", toldToEnd],
     ["Redis away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
-    // The late reply had arrived long before the lease ended.
+    // The reply that the partition delayed arrived long before the lease expired, so the partition is not the cause.
     [
       "Redis away",
       `${lockOf7};; 105 0 fault partition client:1 300;; 110 0 fault redis-pause node:1 1050;; 450 1 does 7;; ${takeOver}`,

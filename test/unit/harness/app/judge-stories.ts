@@ -8,7 +8,7 @@ export const CALM = "1 0 adds 1;; 3 1 does 1";
 
 export const mark = (ms: number, name: string, detail: object) => `${ms} 0 mark ${name} ${JSON.stringify(detail)}`;
 
-/** The result of these rounds, of which the first is the baseline. */
+/** Judges a run with one round per story. The first story is the baseline. */
 export function judgeStories(stories: readonly string[], stated = {}) {
   const armRounds = stories.map((story, index) =>
     roundOf(index + 1, `0 0 mark step {"name":"crash"};; ${story};; 90000 0 mark healed;; 90001 0 mark drained`),
@@ -18,7 +18,7 @@ export function judgeStories(stories: readonly string[], stated = {}) {
   return { ...result, classes: result.findings.map((finding) => finding.class) };
 }
 
-/** A trial whose fault comes at 1 s, and has healed at 2 s. */
+/** Returns the story of a trial whose fault is injected at 1 s and has healed at 2 s. */
 export const trialOf = (fault: string, target: string) =>
   [
     mark(1, "trials", { trials: [{ fault }] }),
@@ -26,7 +26,7 @@ export const trialOf = (fault: string, target: string) =>
     mark(2_000, "healing", { healedNs: 2e9, boundMs: 30_000 }),
   ].join(";;");
 
-/** The old workers do no new work until 40 s. */
+/** Returns a story in which the original workers do no new work until 40 s. `cure` says whether new workers then do. */
 export function stuckUntil(cure: "new workers" | "never", silentWorkers: number[] = []) {
   const probe = { offeredNs: 3e9, endNs: 40e9, excusedMs: 0, silentWorkers, silentLocks: [] };
   const second = { ...probe, offeredNs: 41e9, endNs: 50e9, resumedNs: cure === "never" ? undefined : 42e9 };

@@ -4,7 +4,7 @@ import { Activity } from "../../../../harness/program/record/activity.ts";
 
 type SentRequest = [atMs: number, worker: number, words: string, inScript?: "script"];
 
-/** The steps of a conversation, as `worker step key`. */
+/** Returns the lock operations that are detected in these requests, each as `worker step key`. */
 function stepsOf(sent: readonly SentRequest[]): string[] {
   const read = createLockOperationDetector();
   return sent.flatMap(([serverMs, worker, words, inScript]) => {

@@ -18,7 +18,7 @@ const effect = (atMs: number, worker: number) => event(atMs, worker, { job: Stri
 const ofJobs = (events: readonly HistoryEvent[]) =>
   inferLocks(parseEvents(events)).map((lock) => [lock.name, lock.ofJobs]);
 
-/** Ten jobs, each second one of which the second worker does. */
+/** Ten jobs that alternate between two workers. */
 const tenJobs = Array.from({ length: 10 }, (_, index) => ({ atMs: 1_000 * (index + 1), worker: 1 + (index % 2) }));
 
 test("a lock that is acquired around each job is classified as a job lock", () => {

@@ -6,7 +6,7 @@ const roles = [
   { name: "cron", command: ["c"], processes: 1 },
 ];
 
-/** Each request is `ms worker kind`. */
+/** Feeds requests, each written as `ms worker kind`, to the tracker of periodic commands. */
 function watch(requests, incarnations = {}) {
   let nowMs = 0;
   const current = {};

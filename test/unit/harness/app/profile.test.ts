@@ -11,7 +11,10 @@ import { parseEvents } from "../../../../harness/program/record/events.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 
-/** The profile of a baseline in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
+/**
+ * Profiles a baseline in which two workers each run the story `job` twice.
+ * In the story, `J` stands for the job, lines have no worker number, and times start at 0.
+ */
 function profileOf(job: string, periodicCommands = new Map()) {
   const story = [1, 2, 3, 4].flatMap((n) =>
     job.split(";;").map((line) =>
@@ -69,9 +72,9 @@ test.for([
   ["0 RPOPLPUSH jobs active -> J;; 1 LREM active 1 J -> :1;; 2 GET rate -> 5;; 9 does J", [{ kind: "LREM active" }]],
   ["0 RPOPLPUSH jobs mine -> J;; 1 DEL mine -> :1;; 9 does J", [{ kind: "DEL mine" }]],
   [`${read};; 1 SET done:J 1 NX -> OK;; 2 INCR sent -> :1;; 9 does J`, [{ kind: "SET done:*" }, { kind: "INCR sent" }]],
-  // No command shows the name of the job.
+  // No command contains the job's name.
   ["0 RPOPLPUSH jobs active -> blob;; 1 LREM active 1 blob -> :1;; 9 does J", [{}, { kind: "LREM active" }]],
-  // The kill at the take comes after this write already.
+  // The lock's SET is not listed, because the worker kill at the start of a job already covers that write.
   [`${read};; 1 locks lock:J 900;; 1 SET lock:J a NX PX 900 -> OK;; 9 does J;; 10 unlocks lock:J`, []],
 ])("profiling finds the Redis writes that each job makes: %s", ([job, writes]) => {
   expect(profileOf(job).jobWrites).toMatchObject(writes);
@@ -115,7 +118,7 @@ test("profiling detects a counter that has no TTL between its first INCR and a s
   ).toEqual(new Set(["INCR hits:* 1"]));
 });
 
-/** The default fault of each round, with `?` after a tolerated one. */
+/** Returns the default fault that is planned for each round. A tolerated fault is followed by `?`. */
 function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...context }) {
   const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));

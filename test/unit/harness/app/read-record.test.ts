@@ -9,7 +9,7 @@ import { roundOf } from "./story.ts";
 const byOne = { ...plan, work: { from: "bullmq", queue: "mail", data: "{}", jobs: 2, perSecond: 1 } };
 const calm = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks lock:1;; 5 0 mark drained";
 
-/** The record of a baseline and further rounds. */
+/** Reads the record of a run with a baseline round and one further round per story. */
 function read(stories, stated = {}, baseline = calm) {
   const rounds = [baseline, ...stories].map((story, index) => roundOf(index + 1, story));
   return readRecord({ ...byOne, ...stated }, parseRounds({ ...byOne, ...stated }, rounds));

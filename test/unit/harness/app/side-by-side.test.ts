@@ -11,7 +11,10 @@ import { ProducerThrottle } from "../../../../harness/app/real/producer-turns.ts
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
-/** Each step is a function of whether another round ran beside it. Later rounds last for more turns of the event loop. */
+/**
+ * Runs one round per step. Each step is a function that is told whether another round ran concurrently.
+ * Later rounds last for more turns of the event loop.
+ */
 async function playAll(steps, { lanes = 3, bail = false, isOverdue = false } = {}) {
   const running = new Set<{ isBeside: boolean }>();
   const history = new Map<number, string>();
@@ -31,7 +34,7 @@ async function playAll(steps, { lanes = 3, bail = false, isOverdue = false } = {
         onStarted();
         for (let turn = 0; turn < 3 * round && !signal.aborted; turn++) await nextTurn();
         running.delete(own);
-        // A journal is appended to, so a round that was not discarded would stand twice.
+        // Like a journal, this history is append-only, so a repeated round would appear twice if its first run were not discarded.
         history.set(round, `${history.get(round) ?? ""}${name}${own.isBeside ? "" : " alone"}`);
         return { newViolations: 0, ...steps[name](own.isBeside) };
       },

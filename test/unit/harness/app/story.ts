@@ -3,13 +3,17 @@ import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
 import { faultNamed } from "../../../../harness/faults/registry.ts";
 
 /**
- * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
- * `does JOB [KEY]`, `locks KEY MS [TOKEN]`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS [BODY]`, or
- * after the lease `unlocks-late KEY`, `deletes-late KEY`, `compares-late KEY` and `looks-late KEY`, or
- * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
+ * Builds one round of a history from a story: lines of the form `ms process action`, separated by newlines or `;;`.
+ * A process is `2` for worker 2, or `2.3` for that worker's third process. The actions are:
+ * - `does JOB [KEY]`, `is OUTCOME {detail}` and `answers STATUS MS [BODY]`
+ * - `locks KEY MS [TOKEN]`, `renews KEY MS`, `unlocks KEY` and `deletes KEY` (a release without an owner check)
+ * - after the lease has expired: `unlocks-late KEY`, `deletes-late KEY`, `compares-late KEY` and `looks-late KEY`
+ * - a Redis command, with its reply after `->`
+ * - for process 0: `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and
+ *   `fault NAME TARGET MS`
  */
 export function roundOf(round: number, story: string, { profiler } = {}) {
-  // A script is written with its name in place of its hash.
+  // Stories refer to a Lua script by its name instead of its hash.
   const trail = createJobCommandLog((hash) => hash);
   const events = [];
   const tokens = new Map<string, string>();

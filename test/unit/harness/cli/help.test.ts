@@ -17,7 +17,7 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))(
         expect(help).toContain(`${group}:`);
       }
       expect(command.examples.length).toBeGreaterThanOrEqual(2);
-      // What its last lines speak of is there.
+      // If the help's footer mentions --print-config, the command must have that option.
       if (help.includes("--print-config shows")) expect(Object.keys(command.options)).toContain("printConfig");
       const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
       for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);

@@ -20,7 +20,7 @@ test("the rerun command includes non-default options and the seed", () => {
   });
   const sources = [flags, optionSourceFromEnv(lockOptionTable, { HARNESS_WORKERS: "6" })];
   const again = replayCommand("lock", lockOptionTable, resolveOptions(lockOptionTable, sources), { seed: 7 });
-  // Other tests of this process may have taken the name of the variable.
+  // The variable's name is normalized, because other tests in this process may already have used the default name.
   expect(again.replace(/\$\w+/, "$VARIABLE")).toBe(
     "npx harness lock --workers 6 --job-time 'constant(3s)' --lock set-nx --lock './my lock.ts' --preset incident " +
       '--allow-faults-on-external --redis "redis://user:$VARIABLE@host:6379/0" --seed 7',

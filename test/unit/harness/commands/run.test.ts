@@ -20,7 +20,7 @@ afterEach(() => {
 const stored = () => readResult(join(out, "latest"));
 const refusal = new UsageError("The module is wrong.");
 
-/** A run that has begun. Its work records something by adding a warning. */
+/** Simulates a run that has already started. `work` records data by adding a warning. */
 function record(
   work: (run: Run<"bench">, warnings: string[]) => void,
   { signal = new AbortController().signal, folder }: { signal?: AbortSignal; folder?: RunFolder } = {},

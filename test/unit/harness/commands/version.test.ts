@@ -13,7 +13,7 @@ const git = (cwd: string, ...args: string[]) =>
     encoding: "utf8",
   }).trim();
 
-/** A repository on the branch feature, and beside it a checkout of its first commit without a branch, as CI makes it. */
+/** Creates a repository on the branch `feature`, and next to it a detached checkout of its first commit, as CI does. */
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), "holdfast-code-"));
   const head = join(folder, "head");

@@ -4,7 +4,7 @@ import { defineLock, type Lock, type LockContext } from "../../../../harness/con
 const context: LockContext = { nodes: [], keyPrefix: "", clock: Date, options: {} };
 const options = { signal: new AbortController().signal };
 
-/** A lock as people write it, on a set of names in place of Redis. */
+/** A typical withLock-style lock, backed by a set of names instead of Redis. */
 function makeLock(taken: "throws" | "returns"): { held: Set<string>; lock: Promise<Lock> } {
   const held = new Set<string>();
   async function withLock(name: string, work: () => Promise<void>) {

@@ -23,7 +23,7 @@ const file: Omit<ReplayFile, "schema"> = {
   ],
 };
 
-/** The text of a file whose only step is this operation. */
+/** Returns the text of a counterexample file whose only step is this operation. */
 const withOperation = (operation: object) => {
   const steps = [{ event: "operation", region: "fra", field: "stock", ...operation }];
   return JSON.stringify({ schema: "harness.counterexample/2", ...file, steps });

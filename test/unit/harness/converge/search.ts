@@ -1,7 +1,7 @@
 import { narrowAdapter, probeAdapter, probeWarnings } from "../../../../harness/converge/adapter/probe-adapter.ts";
 import { ChunkRunner } from "../../../../harness/converge/threads/replica-worker.ts";
 
-/** Probes an adapter, runs short schedules as a thread does, and shrinks the shortest failure. */
+/** Probes an adapter, runs short schedules as a search thread does, and shrinks the shortest failure. */
 export async function search(adapter, count = 60, stopAt = undefined, options = {}) {
   const probed = await probeAdapter(adapter);
   const { unsupported: _, isAsync: __, ...traits } = probed;

@@ -47,7 +47,7 @@ function twoThreadPorts(): [RpcPort, RpcPort] {
   return [workerThreadRpcPort(port1), workerThreadRpcPort(port2)];
 }
 
-/** Two streams of JSON lines, as over a socket. */
+/** Creates two connected ports that exchange JSON lines, as over a socket. */
 function twoLinePorts(): [RpcPort, RpcPort] {
   const [there, back] = [new PassThrough(), new PassThrough()];
   const port = (output: PassThrough, input: PassThrough): RpcPort => ({

@@ -12,7 +12,7 @@ import { explainNamespaceFailure } from "../../../../harness/core/own-servers/pr
 import { warnOfUnisolatedPrograms } from "../../../../harness/core/own-servers/unguarded.ts";
 import { redactSecrets } from "../../../../harness/core/secrets.ts";
 
-// These tests only rewrite text. Nothing connects.
+// These tests only rewrite text, and open no connections.
 function projectWith(files, { folder = ".", ...more } = {}) {
   const root = mkdtempSync(join(tmpdir(), "holdfast-own-"));
   onTestFinished(() => rmSync(root, { recursive: true }));

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, test } from "vitest";
 import { freePort, reservePort } from "../../../../harness/core/ports.ts";
-// A second copy of the module stands for another run.
+// A second copy of the module simulates another run.
 import { reservePort as reserveInOtherRun } from "../../../../harness/core/ports.ts?other";
 
 test("a reserved port can be listened on, and no other run gets it even after its server closes", async () => {

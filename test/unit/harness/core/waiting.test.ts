@@ -9,7 +9,7 @@ import {
 
 describe("the idle timeout for user code", () => {
   const never = new Promise<string>(() => {});
-  /** The number of looks until it is too late. Each look finds for how long the process only waited, ms. */
+  /** Returns the number of polls until the idle timeout expires. Each poll reports the next of the idle times `idleMs`, in a cycle. */
   async function looksUntilLate(idleMs: readonly number[]): Promise<number> {
     let looks = 0;
     const look = async () => idleMs[looks++ % idleMs.length]!;

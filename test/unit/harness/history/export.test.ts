@@ -63,7 +63,7 @@ const anyEvent = fc.record(
     incarnation: fc.nat(),
     wallMs: fc.double({ noNaN: true, noDefaultInfinity: true }),
     key: fc.string(),
-    // A number of a foreign library may be no whole one.
+    // A third-party library's fencing token may not be an integer.
     fencingToken: fc.oneof(fc.nat(), fc.constant(0.5)),
     error: fc.string(),
     detail: fc.dictionary(

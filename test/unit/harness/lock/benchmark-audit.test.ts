@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { startKeyspaceAudit } from "../../../../harness/lock/benchmark/audit.ts";
 import { reportKeyspaceMismatches } from "../../../../harness/lock/benchmark/failures.ts";
 
-/** Starts the audit of a lock whose single calls make these writes and leave these keys. */
+/** Starts the keyspace audit of a lock for which a single acquire and release makes `writes` writes and leaves `keys` keys. */
 async function audited(single: { writes: number; keys: number }, onRead = () => {}) {
   const counts = { acquires: 0, releases: 0, writes: 0, keys: 0 };
   const cycles = (times, { writes, keys } = single) => {
@@ -12,7 +12,7 @@ async function audited(single: { writes: number; keys: number }, onRead = () => 
     counts.keys += times * keys;
   };
   const finish = await startKeyspaceAudit({
-    // The first calls also register the workers.
+    // The first calls write more, because they also register the workers.
     sendSingleCalls: async () => cycles(4, counts.acquires === 0 ? { writes: 9, keys: 3 } : single),
     countCalls: async () => ({ ...counts }),
     async readKeyspace() {

@@ -26,7 +26,7 @@ test.each([
 });
 
 describe("throughput", () => {
-  /** One slot that runs jobs back to back. A job takes 1 ms without the lock. */
+  /** Simulates one slot that runs jobs back to back. A job takes `lockedMs` with the lock, and 1 ms without it. */
   function runJobs(schedule, lockedMs) {
     const spans = [];
     for (let atNs = 0; timeSliceIndexAt(schedule, atNs) < 2 * schedule.pairs; atNs = spans.at(-1)[1])
@@ -68,7 +68,9 @@ describe("throughput", () => {
 });
 
 describe("latency", () => {
-  /** Ten requests, 10 ms apart, on one slot. The first acquire stalls until 200 ms of a fake clock, and the others take no time. */
+  /**
+   * Sends ten requests, 10 ms apart, through one slot. The first acquire stalls until 200 ms on a fake clock, and the others take no time.
+   */
   function callThroughStall(catchUpNs, answer = { outcome: "granted", token: "t" }) {
     let nowNs = 0;
     const lock = {

@@ -24,7 +24,7 @@ const late = scenarioOf("late", {
 const trials = planFailureTrials({ scenarios: [late], locks: [lockOf("set-nx")], seed: 1, rounds: 3 }, workloads);
 const plan = { ...planOf(), trials };
 
-/** One after the other, on one key. */
+/** `first` and `second` are two sequential executions on the same key. */
 const first: ExecutionScript = {
   worker: 1,
   acquire: [11, 12, { token: "t1" }],
@@ -33,7 +33,7 @@ const first: ExecutionScript = {
 };
 const second: ExecutionScript = { worker: 2, job: "j2", acquire: [200, 201, { token: "t2" }], release: [300, 301] };
 
-/** Its release finds that the key is another's by now. */
+/** Builds an execution whose release finds that another worker owns the key. */
 const releasesLate = (script: ExecutionScript): HistoryEvent[] =>
   execution(script).map((each) =>
     each.op === "release" && each.phase === "ok" ? { ...each, phase: "fail", outcome: "not-owner" } : each,
@@ -43,7 +43,7 @@ const overdue = [
   ...execution({ ...second, acquire: [1_100, 1_101, { token: "t2" }], release: [1_700, 1_701] }),
 ];
 
-/** Its release does not ask whose key it is, and deletes that of the next holder. */
+/** Worker 1's late release does not check the owner, and deletes the next holder's key. */
 const deletesLate = [
   ...execution({ ...first, release: [1_500, 1_502] }),
   ...execution({ ...second, acquire: [1_100, 1_102, { token: "t2" }], release: [1_700, 1_702] }),
@@ -116,7 +116,7 @@ describe("an extra failure test (trial) of a lock", () => {
       });
     };
     expect(played(1_500)).toMatchObject({ findings: [], trials: [{ verdict: "held", outlivedLeases: 1 }] });
-    // A lock that ends the job with its lease never gets it done.
+    // A lock that aborts its job when the lease expires can never finish a longer job, so only a short job counts as lost.
     const ended = [...arrival("j1", 0, 1), ...execution({ worker: 1, deliver: 5, acquire: [6, 7], lost: 1_000 })];
     const neverDone = [...ended, milestone(8_000, "gave-up")];
     expect(played(1_500, neverDone).findings).toEqual([]);

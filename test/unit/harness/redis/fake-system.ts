@@ -7,7 +7,7 @@ type Program = (
   options: { cwd?: string; env?: NodeJS.ProcessEnv },
 ) => Partial<ProcessResult> | string;
 
-/** A machine with exactly these programs, by path. A program gives its output, or how it ended. */
+/** A fake machine with exactly these programs, keyed by path. Each program returns its output, or how it exited. */
 export function fakeSystem(programs: Record<string, Program>, overrides: Partial<FindSystem> = {}) {
   const calls: string[][] = [];
   const byName = (file: string) =>

@@ -276,7 +276,7 @@ it("missingLibraries lists each library that ldd reports as not found once", () 
   expect(missingLibraries(output)).toEqual(["liblzf.so.1", "libjemalloc.so.2"]);
 });
 
-// Names as they are in Debian 12 and Ubuntu 24.04.
+// These are the package names in Debian 12 and Ubuntu 24.04.
 it.each([
   ["libjemalloc.so.2", "libjemalloc2"],
   ["liblzf.so.1", "liblzf1"],

@@ -94,7 +94,7 @@ describe("run folder", () => {
     const locked = join(out, "locked");
     mkdirSync(locked);
     chmodSync(locked, 0o500);
-    // The superuser may write anywhere.
+    // Root can write to the folder despite its permissions.
     if (process.getuid?.() !== 0) expect(() => createRunFolder({ out: locked, kind: "lock" })).toThrow(UsageError);
   });
 });

@@ -48,7 +48,7 @@ test.each([
   },
 );
 
-/** A job whose steps leave the given snapshots. The first is the enqueued job. */
+/** Records a job whose steps leave the given snapshots. The first snapshot is the state after the job is enqueued. */
 function recordSteps(snapshots, ignored = [], library = undefined) {
   const steps = snapshots.map((one, index) => ({
     snapshot: one,

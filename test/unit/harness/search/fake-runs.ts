@@ -1,6 +1,6 @@
 import { RUNS_TO_END_PROPERTY } from "../../../../harness/search/properties.ts";
 
-/** The commands of one process. Each name is a kind and a branch. */
+/** Builds the commands of one process. Each name also serves as the command's kind and its branch. */
 export const commandsNamed = (...names) =>
   names.map((command, index) => ({
     at: { process: "a", command, nth: names.slice(0, index + 1).filter((name) => name === command).length },
@@ -8,7 +8,7 @@ export const commandsNamed = (...names) =>
     branch: command,
   }));
 
-/** A run in which all is well, but for what `over` says. */
+/** Returns a run without any failure, with the overrides in `over`. */
 export const observed = (over = {}) => ({
   struck: [],
   checked: [RUNS_TO_END_PROPERTY, "paid once"],

@@ -10,7 +10,7 @@ const after = async (turns) => {
   for (let turn = 0; turn < turns; turn++) await null;
 };
 
-/** Each schedule depends on all outcomes that were consumed before it was drawn. */
+/** Runs a search in which each schedule depends on all the outcomes that were consumed before it was generated. */
 async function campaignOn(turnsOfRunners) {
   const used = new Set();
   const consumed = [];

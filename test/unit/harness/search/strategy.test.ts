@@ -8,7 +8,7 @@ const times = (over) => ({ ttlsMs: [], timeoutsMs: [], windowMs: 60_000, ...over
 const variants = [{ name: "reset" }, { name: "worker-stop", ms: 1_000 }];
 const told = ({ faults }) => faults.map(({ name, at }) => `${name} ${at.command}${at.nth}`).join(", ");
 
-/** Runs schedules one after the other. `reveals` gives the commands after the last fault. */
+/** Draws `count` schedules sequentially. `reveals` returns the commands that a schedule shows after its last fault. */
 const drawn = (strategy, count, reveals = () => []) =>
   Array.from({ length: count }, () => {
     const schedule = strategy.next();

@@ -49,7 +49,7 @@ test.each(["sends", "receives"])("a simulated socket's idle timeout restarts whe
     }
     return await timedOut;
   });
-  // Each of the six timers fires 1 ms late.
+  // Five sleeps of 200 ms and the 300 ms timeout add up to 1,300 ms, and each of the six timers fires 1 ms late.
   expect(timedOutAtMs).toBeCloseTo(1_306, 0);
 });
 
@@ -145,7 +145,7 @@ test("a simulated socket does not keep its process alive after unref()", async (
     const steps = ["unref", "unref", "ref", "unref", "destroy", "ref"] as const;
     return steps.map((step) => client[step]() && process.getActiveResourcesInfo().length);
   });
-  // The other end stays open.
+  // The other end of the connection stays open, so the count never drops below 1.
   expect(counts).toEqual([1, 1, 2, 1, 1, 1]);
 });
 

@@ -10,7 +10,7 @@ import {
   smallestSignedRankP,
 } from "../../../../harness/statistics/significance.ts";
 
-/** The definition: every way to deal the pooled values to two samples, counted one by one. */
+/** Computes the rank-sum p-value by its definition: enumerates every way to split the pooled values into two samples. */
 function byCounting(first: readonly number[], second: readonly number[]): number {
   const pooled = [...first, ...second];
   const rank = (value: number) =>
@@ -111,7 +111,7 @@ describe("Holm's adjustment", () => {
 
 const sample = fc.array(fc.integer({ min: -20, max: 20 }), { minLength: 1, maxLength: 12 });
 
-/** The definition: every way to give the ranks a sign, counted one by one. */
+/** Computes the signed-rank p-value by its definition: enumerates every assignment of signs to the ranks. */
 function byCountingSigns(differences: readonly number[]): number {
   const sizes = differences.map(Math.abs);
   const rank = (size: number) => {
@@ -137,7 +137,7 @@ describe("the signed-rank test", () => {
     // Wilcoxon 1945, Darwin's maize: W- = 24 of 15 pairs, two-sided p = 0.0413 in exact tables.
     const darwin = [49, -67, 8, 16, 6, 23, 28, 41, 14, 29, 56, 24, 75, 60, -48];
     expect(signedRankTest(darwin)).toBeCloseTo(0.0413, 3);
-    // All on one side: 2^(1-n).
+    // If all n differences have the same sign, p = 2^(1-n).
     expect(signedRankTest([1, 2, 3, 4, 5, 6, 7, 8, 9])).toBe(2 ** -8);
     expect(smallestSignedRankP(9)).toBe(2 ** -8);
   });

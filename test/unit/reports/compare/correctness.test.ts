@@ -63,7 +63,7 @@ test.each<[string, string, RunResult]>([
   },
 );
 
-/** Each row in one line. A "!" marks one that fails the comparison. */
+/** Formats each row of the correctness comparison as one line. A "!" marks a row that fails the comparison. */
 const rows = (base, head) =>
   compareCorrectness(base, head).map(
     (row) => `${row.change}${row.fails ? "!" : ""} ${row.group}: ${row.what}: ${row.base} → ${row.head}`,

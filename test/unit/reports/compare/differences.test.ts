@@ -15,7 +15,7 @@ const results = {
 };
 const { lock, app, converge } = results;
 const stored = { paired: false };
-/** The names of the differences. A "!" marks one that keeps the results from being compared. */
+/** Lists the names of the settings that differ. A "!" marks a difference that prevents the comparison. */
 const names = (base, head, same?) =>
   listRunSettingDifferences(base, head, same).map(({ what, blocking }) => `${what}${blocking ? "!" : ""}`);
 const withOption = (result, key, value) => ({ ...result, config: { ...result.config, [key]: value } });

@@ -6,7 +6,7 @@ import { simulationResult } from "../../../fixtures/results/simulation-result.ts
 const words = (base, head) =>
   changeRows({ ...compared(base, head, { paired: false }), metrics: [] }).map(({ word }) => word);
 
-/** Its job was done twice with worker-stop. */
+/** A `harness app` result in which a job ran twice under worker-stop. */
 const app = appResult();
 const passedApp = (trial = {}, state = "held") => ({
   ...app,
@@ -37,7 +37,7 @@ test("app runs with different fault selections are comparable", () => {
 });
 
 const covered = (faults, kindsCovered = 2) => ({ faults, kinds: 2, kindsCovered });
-/** Its third schedule found a violation with worker-kill. */
+/** A search result whose third schedule found a violation under worker-kill. */
 const search = { ...simulationResult(), covered: covered(["worker-kill", "reset"], 0) };
 const passedSearch = (faults, more = {}) => ({
   ...search,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { judgeMetrics, regressionThresholdOf, thresholdNames } from "../../../../reports/compare/judge.ts";
 
-/** A metric whose threshold is 10 %. */
+/** Builds the series of a metric whose regression threshold is 10%. */
 const series = (values, more = {}) => ({
   ...{ group: "a", metric: "acquire.p90", name: "p90", unit: "ms", better: "lower", gated: true, floor: 0 },
   rounds: new Map(values.map((value, index) => [index + 1, value])),
@@ -16,7 +16,7 @@ const stored = { paired: false };
 const simulated = { paired: false, simulated: true };
 const judge = (one, options = paired) => judgeMetrics([one] as never, options).metrics[0]!;
 const flat = (rounds, value = 100) => Array.from({ length: rounds }, () => value);
-/** Values that differ a little, so that no two have one rank. */
+/** Returns values that differ slightly, so that there are no tied ranks. */
 const near = (rounds, value) => flat(rounds).map((_, index) => value * (1 + index / 1e4));
 
 describe("comparing a metric over eight pairs of rounds", () => {

@@ -4,7 +4,7 @@ import { compareHeadline } from "../../../../reports/summary/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 
-/** A search without defects, with these margins in ms. */
+/** Builds a search result without defects, with these tolerance margins in ms. */
 const search = (margins: Record<string, number>): ExploreResult => ({
   ...exploreResult(),
   findings: [],

@@ -2,8 +2,8 @@ import { randomLcg, randomNormal } from "d3-random";
 import { type BaseAndHeadMetric, type CompareOptions, judgeMetrics } from "../../../../reports/compare/judge.ts";
 import type { MetricSeries } from "../../../../reports/compare/series.ts";
 
-// Simulated machines, seeded. A family is one comparison of seven metrics; it raises a false alarm when any of them comes
-// out significant although nothing changed.
+// Seeded simulations of noisy machines. A family is one comparison of seven metrics. It raises a false alarm if any metric
+// changes significantly although the code is the same.
 export const metricNames = [
   "acquire.p50",
   "acquire.p90",
@@ -16,12 +16,12 @@ export const metricNames = [
 
 export interface Machine {
   random: () => number;
-  /** Deviation of the weather that rounds near each other share, and of their own noise, of the logarithm. */
+  /** Standard deviations on a log scale. `weather` is the drift that neighbouring rounds share, and `noise` is each round's own. */
   weather: number;
   noise: number;
 }
 
-/** Rounds of base and head in the order in which they run: in turns, or one side after the other. */
+/** Simulates the rounds of base and head, either interleaved ("turns") or one side after the other ("blocks"). */
 export function family(
   { random, weather, noise }: Machine,
   rounds: number,
@@ -30,7 +30,7 @@ export function family(
 ): BaseAndHeadMetric[] {
   const normal = randomNormal.source(random)();
   let drift = 0;
-  // Weather changes slowly: an autoregressive walk over the slots of time.
+  // The machine's speed drifts slowly, as an autoregressive process over the time slots.
   const slots = Array.from({ length: 2 * rounds }, () => {
     drift = 0.9 * drift + Math.sqrt(1 - 0.81) * normal();
     return drift * weather;
@@ -62,7 +62,7 @@ export function family(
   });
 }
 
-/** The share of families with an alarm. */
+/** Returns the fraction of simulated comparisons in which at least one metric changes significantly. */
 export function alarms(
   families: number,
   make: (random: () => number) => BaseAndHeadMetric[],
@@ -77,7 +77,7 @@ export function alarms(
   return count / families;
 }
 
-// With thresholds of nothing the tests stand alone: what they hold must not come from the thresholds.
+// The thresholds are almost zero, so that the error rates depend on the statistical tests alone.
 export const bare: CompareOptions = {
   paired: true,
   thresholds: Object.fromEntries(metricNames.map((name) => [name, 1e-9])),

@@ -65,7 +65,7 @@ test("binLatencies gives all histograms the same bins, and each histogram's shar
 test("a change in machine speed during the benchmark does not widen the interval of the lock's throughput cost", () => {
   const drifting = summariseThroughput({ withLock: [50, 500, 200], withoutLock: [100, 1_000, 400] });
   expect(drifting).toEqual({ withLock: 250, withoutLock: 500, change: -0.5, interval: [-0.5, -0.5] });
-  // The residuals are ±10, so the standard error is 5.77 %, and t is 3.18.
+  // The residuals are ±10, so the standard error is 5.77%. The critical value of t is 3.18.
   const noisy = summariseThroughput({ withLock: [70, 90, 70, 90], withoutLock: [100, 100, 100, 100] });
   expect(describeThroughputChange(noisy)).toBe("−20% (95% CI −38 to −2)");
   expect(summariseThroughput({ withLock: [1], withoutLock: [0] })).toBeUndefined();

@@ -3,7 +3,7 @@ import { cellText } from "../../../../reports/document.ts";
 import { jobOutcomeTable } from "../../../../reports/documents/lock-tables.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
-/** The cells beside a label. */
+/** Returns the cells that follow a label in the table of job outcomes. */
 const row = (label: string, result = lockResult()) =>
   jobOutcomeTable(result)
     .rows.find(([first]) => cellText(first).trim() === label)

@@ -48,7 +48,7 @@ describe("the headline of a failure", () => {
 
   it("a failed lock run's headline says 'N of M jobs' only if no duplicate came from a separate failure scenario", () => {
     expect(verdictWordingOf(failed(2)).headline).toMatch(/ \(2 of \d+ jobs\)\.$/);
-    // One of the three was seen in a trial.
+    // One of the three duplicates came from a separate failure scenario.
     expect(verdictWordingOf(failed(3)).headline).toMatch(/ \(3 times\)\.$/);
   });
 });

@@ -8,7 +8,7 @@ import { matrixResult } from "../../../fixtures/results/matrix-result.ts";
 
 type Status = MatrixResult["status"];
 
-/** One row a lock: its verdicts, scenario by scenario. */
+/** Builds a matrix result with one row per lock, which lists that lock's verdict in each scenario. */
 function matrixOf(rows: Record<string, readonly MatrixCellVerdict[]>, status: Status = "passed"): MatrixResult {
   const base = matrixResult();
   const locks = Object.keys(rows).map((name) => ({ name, summary: name, brokenOnPurpose: name.startsWith("broken/") }));

@@ -6,7 +6,7 @@ import { crdtRegistry } from "../../../../workloads/crdts/registry.ts";
 
 export const REGIONS = ["fra", "cai", "iad"] as const;
 
-/** The adapter of a built-in type. Vitest imports its module, which is several times faster than the loader for users' TypeScript. */
+/** Loads a built-in CRDT's adapter. Importing it through Vitest is several times faster than using the loader for users' TypeScript. */
 export async function loadAdapter(name: string, options: Record<string, unknown> = {}): Promise<CrdtAdapter> {
   const entry = crdtRegistry.find((each) => each.name === name);
   if (entry === undefined) throw new Error(`There is no ${name} in the registry.`);
@@ -21,7 +21,7 @@ export interface Site {
   wall: { ms: number };
 }
 
-/** A replica per region, each with a wall clock of its own, that reach each other unless `links` says otherwise. */
+/** Creates one replica per region, each with its own wall clock. All replicas can reach each other unless `links` says otherwise. */
 export function sites(adapter: CrdtAdapter, links: (from: number, to: number) => boolean = () => true): Site[] {
   const sharedService = new Map<string, unknown>();
   const genesis = adapter.genesis?.();
@@ -63,7 +63,7 @@ export function operation(kind: OperationKind, rest: Partial<Operation> = {}): O
   };
 }
 
-/** One operation of every kind that the adapter's first cells take. */
+/** Returns sample operations for each of the adapter's fields, on the field's first key. */
 export function someOperations(adapter: CrdtAdapter): Operation[] {
   return adapter.fields.flatMap((field): Operation[] => {
     const base = { field: field.name, key: field.keys?.[0] ?? "" };
@@ -91,7 +91,7 @@ export function someOperations(adapter: CrdtAdapter): Operation[] {
   });
 }
 
-/** Everyone tells everyone everything. */
+/** Sends every replica's full state to every other replica. */
 export function exchange(adapter: CrdtAdapter, all: readonly Site[]): void {
   const encoding = adapter.encodings.find(({ kind }) => kind === "full");
   if (encoding === undefined) throw new Error(`${adapter.name} has no encoding of kind full.`);

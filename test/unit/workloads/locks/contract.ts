@@ -12,8 +12,8 @@ import { granted, lockContext, unaborted, until } from "../../../fixtures/worklo
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../needs-redis.ts";
 
-// Every lock on Redis that ships, held against the contract on real servers. What a broken lock is there to get wrong is
-// left out.
+// Tests every built-in Redis lock against the lock contract on real servers. A deliberately broken lock's intended bug is
+// not tested.
 
 const elsewhere = ["none", "none-literal", "bullmq", "mutex-server", "broken-waits-for-release"];
 const withoutLease = ["broken-wall-clock", "broken-no-ttl"];
@@ -44,16 +44,16 @@ export function testContract(isWanted: (family: string) => boolean): void {
 
     async function make(overrides: Partial<LockContext> = {}): Promise<Lock> {
       const ports = servers.slice(0, lockModule.capabilities?.nodes).map(({ port }) => port);
-      // Its locks of one process share a token, which is what is wrong with it: here each is given one.
+      // This lock's deliberate bug is that all instances in a process share a token, so each instance gets its own identity here.
       const options = name === "broken-reentrant-by-process" ? { identity: `process ${open.length}` } : {};
-      // Redlock gives each node 50 ms by default, so a busy machine would decide its tests.
+      // Redlock's default timeout of 50 ms per node would make its tests flaky on a busy machine.
       if (name === "redlock") options.nodeTimeoutMs = 2_000;
       const lock = await lockModule.createLock(lockContext(ports, { options, ...overrides }));
       open.push(lock);
       return lock;
     }
 
-    /** The value of the lock's key on each node, by the name that the lock itself gives it. */
+    /** Reads the lock's key on each node, using the key names that the lock declares. */
     const valuesOf = (lock: Lock, key: string) =>
       Promise.all(lockKeys(lock, key).map((physical) => clientOf(physical.node).get(physical.key)));
     const lockKeys = (lock: Lock, key: string) => lock.redisKeys(key).filter(({ role = "lock" }) => role === "lock");
@@ -137,7 +137,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
       const [a, b] = [await make(), await make()];
       const isRenewedByItself = a.capabilities.renewal === "auto";
       const ttlMs = isRenewedByItself ? 1_300 : 250;
-      // On a busy machine, several servers may not answer in time at first.
+      // Retry, because on a busy machine several servers may time out at first.
       const isGranted = ({ outcome }: AcquireOutcome) => outcome === "granted";
       await until(() => a.acquire("order-1", ttlMs, unaborted), isGranted);
       if (!isRenewedByItself) {
@@ -150,7 +150,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
       await until(
         () => clientOf(node).pttl(key),
         (pttl) => {
-          // A quorum may grant before this node has the key.
+          // A quorum lock may be granted before this node has the key.
           isThere ||= pttl > 0;
           if (!isThere) return false;
           const isRenewed = pttl > least;
@@ -179,7 +179,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
 
     test("an acquire on an unresponsive Redis ends at the command timeout, if the lock declares full support for one", async () => {
       const lock = await make({ commandTimeoutMs: 200 });
-      // On a busy machine, connecting can outlast the timeout.
+      // Retry until the lock is connected, because on a busy machine connecting can take longer than the timeout.
       let tries = 0;
       await until(
         () => lock.acquire(`warm-${tries++}`, 30_000, unaborted),
@@ -199,7 +199,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
         return;
       }
       const outcome = await pending;
-      // What a lock that is broken on purpose makes of an error may be its mistake.
+      // A deliberately broken lock may mishandle the error, so its outcome is not checked.
       if (name.startsWith("broken-")) return;
       expect(outcome.outcome).toBe("indeterminate");
       if (lock.capabilities.nodes > 1) {

@@ -35,9 +35,9 @@ test("harness bench interleaves its benchmarks, reports the time per operation, 
   });
   expect(seen).toEqual(["b0", "a0", "a1", "b1", "b2", "a2"]);
   expect(closed).toEqual(["b", "a"]);
-  // 1 ms for 1,000 operations: 1,000 ns each.
+  // A batch of 1,000 operations takes 1 ms, which is 1,000 ns per operation.
   expect(benchmarks[0]).toMatchObject({ name: "a", unit: "ns", p50: 1_000, ratioTo: null, goal: null });
-  // Two rounds carry no interval. A batch is a mean of many: of single operations nothing is known.
+  // Two rounds are too few for a confidence interval. A batch yields only a mean, so there is no p99 of single operations.
   expect(benchmarks[1]?.ratioTo).toEqual({ name: "a", ratio: 2, range: null });
   expect(benchmarks[1]?.p99).toBe(null);
   expect(benchmarks[1]?.rounds).toHaveLength(2);

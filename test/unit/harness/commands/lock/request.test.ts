@@ -11,7 +11,7 @@ const request = (flags: OptionSource["texts"] = {}) =>
     file: undefined,
   });
 
-/** What the plan leaves for the pause between two rounds, in which workers connect and servers are emptied, ms. */
+/** The time allowed between two rounds for workers to connect and servers to be flushed, in ms. */
 const PAUSE_MS = 1_000;
 
 test("the default lock run is planned to take no longer than 90 s", async () => {

@@ -146,7 +146,7 @@ test("a sync client that ignores a server restore fails even on a FIFO network",
 });
 
 interface Followed {
-  /** The last answer of the server. */
+  /** The last response that was received from the server. */
   base: Log;
   own: Log;
 }

@@ -6,7 +6,7 @@ import {
   updateCleanupRegistry,
 } from "../../../../../harness/core/supervisor/cleanup.ts";
 
-/** A system of processes that only exist in a map, from process id to start time. */
+/** A fake operating system whose processes exist only in a map from process id to start time. */
 function fakeSystem(running: Map<number, string>, overrides: Partial<CleanupSystem> = {}) {
   const calls: string[] = [];
   const system: CleanupSystem = {

@@ -43,7 +43,7 @@ describe("parsePs", () => {
   });
 });
 
-// The way through `ps` is that of macOS and the BSDs; procps answers to the same options.
+// macOS and the BSDs use `ps`. That code can also be tested on Linux, because procps accepts the same options.
 describe.each(["linux", "darwin"] as const)("identifying a process by its PID and start time on %s", (platform) => {
   it.runIf(process.platform === "linux" || process.platform === platform)(
     "the start time distinguishes processes with the same PID",
@@ -96,7 +96,7 @@ it.runIf(canMark)("the scan for a run's processes finds an orphaned daemon with 
   }
 });
 
-/** A shell that leads a group and says what it is told, and a child of it. */
+/** Starts a process group: a shell as its leader, which echoes one line of input, and a child of that shell. */
 async function startGroup(): Promise<{ leader: ChildProcess; member: number }> {
   const script = 'sleep 60 & echo $!; read -r line; echo "$line"; wait';
   const leader = spawn("sh", ["-c", script], { detached: true, stdio: ["pipe", "pipe", "ignore"] });

@@ -1,6 +1,6 @@
 import type { FaultDescription } from "../../../../../harness/contracts/fault.ts";
 
-/** Faults for tests of the language: one of each kind, whatever the registry holds. */
+/** Fault descriptions for tests of the plan language: one of each kind, independent of the real fault registry. */
 export const descriptions: readonly FaultDescription[] = [
   {
     name: "latency",

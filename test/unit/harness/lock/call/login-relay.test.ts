@@ -30,7 +30,7 @@ afterAll(async () => {
   await supervisor?.close();
 });
 
-/** Sends the commands at once, and gives all replies. */
+/** Sends the commands as one pipeline, and returns all replies. */
 async function send(commands, { isAdmitted = true, password = "of-the-run" } = {}) {
   const relay = await startRedisAuthProxy({ host: "127.0.0.1", port: server.port, db: 3, password });
   onTestFinished(() => relay.close());

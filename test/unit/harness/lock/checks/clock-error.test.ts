@@ -2,12 +2,12 @@ import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { checkNamed, execution, runOf, worker } from "./hand-written.ts";
 
-/** Worker 2 is on another host, and its times may be wrong by so many ms. */
+/** Records that worker 2 is on another host, and that its timestamps may be off by up to `boundMs`. */
 const remote = (boundMs: number) =>
   worker(5_000, "clock", { worker: 2, detail: { boundNs: boundMs * 1e6, offsetNs: 123 } });
 const found = (events: HistoryEvent[], check: string) => checkNamed(check).check(runOf(events));
 
-/** Worker 1 releases at 500; worker 2 is granted by its clock so many ms before that, and released later. */
+/** Worker 1 releases at 500 ms. By its own clock, worker 2 acquires `earlierMs` before that, and releases later. */
 const handover = (earlierMs: number) => [
   ...execution({ worker: 1, acquire: [0, 10], effect: [400, 410], ack: [420, 430], release: [500, 510] }),
   ...execution({

@@ -143,7 +143,7 @@ test("a renewal delayed by a busy machine is inconclusive, not a violation", () 
   expect(exclusion.doubts?.(history(200, 1_100))).toEqual([
     "The machine was too busy: worker 1 and worker 2 both held k1 for 80 ms, and worker 1 had to wait up to 200 ms for a CPU when its lock was due for renewal.",
   ]);
-  // The machine did not hold it up for that long.
+  // In these histories, the wait for a CPU is too short to explain the late renewal.
   for (const lock of [history(20, 1_100), history(50, 1_400)]) {
     expect(exclusion.check(lock)).toMatchObject([{ class: "broken promise" }]);
     expect(exclusion.doubts?.(lock)).toEqual([]);
@@ -195,7 +195,7 @@ test("a lock that sends its renewal only after the key has expired is blamed for
   expect(classes(history([]))).toEqual(["expired hold"]);
   const releaseAt = (atMs) => command(atMs, "EVAL release 1 k1 t1");
   expect(classes(history([command(1_010, "EVAL renew 1 k1 t1 1000"), releaseAt(2_500.5)]))).toEqual(["broken promise"]);
-  // A lock that gives up on its job at the end of the lease has promised no renewal.
+  // A lock that abandons its job when the lease expires has not promised to renew.
   expect(classes(history([releaseAt(1_010)]))).toEqual(["expired hold"]);
 });
 
@@ -264,7 +264,7 @@ describe("an overlap after an expired lease", () => {
   });
 
   test("validUntil is converted to the monotonic clock when acquire returns, regardless of later clock jumps", () => {
-    // The clock of worker 1 is an hour off; its library claims 400 ms from the return of the grant. The clock tells whole milliseconds.
+    // Worker 1's clock is off by an hour, and has a resolution of 1 ms. Its library promises 400 ms from when acquire returns.
     const claims = { wallMs: 3_600_000, validUntilMs: 3_600_400 };
     const holder = execution({ worker: 1, acquire: [0, 10, claims], release: [900] });
     expect(classes([...holder, ...execution({ worker: 2, acquire: [300, 408], release: [500] })])).toEqual([
@@ -296,11 +296,11 @@ describe("an overlap after an expired lease", () => {
     expect(finding).toMatchObject({ class: "expired hold" });
     expect(finding?.message).toContain("worker-stop had begun 1.2 s earlier, and worker 1 could not renew its lease");
     expect(classes([ready, ...first, ...second(1300), ...still("worker:2", 100)])).toEqual(["broken promise"]);
-    // The end of a third stop let it go on, so that it got the lock during an earlier stop.
+    // Worker 1 acquires during an earlier, overlapping pause. This can happen if the end of a third pause resumed its process.
     const earlier = { id: "f0", name: "worker-stop", target: "worker:1" };
     const overlapping = [fault(1, "inject", earlier), fault(2400, "heal", earlier), ...still("worker:1", 100)];
     expect(classes([ready, ...first, ...second(1300), ...overlapping])).toEqual(["expired hold"]);
-    // It had been awake for long, and had not been told.
+    // Worker 1 resumed well before the second grant, and was not told that it had lost the lock.
     expect(classes([ready, ...first, ...second(2700), ...still("worker:1", 100)])).toEqual(["broken promise"]);
   });
 
@@ -350,7 +350,7 @@ describe("an overlap after an expired lease", () => {
     const ready = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const other = execution({ worker: 2, acquire: [1900, 2000], release: [2100] });
     const told = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2500] });
-    // The signal comes from the library, which knows of tokens and of no executions.
+    // The lost-lock signal comes from the library, so it carries a token but no execution id.
     told.push(event([1950, "lost", "info", { worker: 1, incarnation: 1, key: "k1", token: "t1" }]));
     const untold = execution({ worker: 1, acquire: [0, 10], release: [2500] });
     expect(classes([ready, ...told, ...other])).toEqual([]);
@@ -466,7 +466,7 @@ describe("an overlap caused by a worker's clock", () => {
       fault(100, "inject", { ...clock("worker:2", { step: 60_000 }), id: "f2" }),
     ];
     expect(classes([...pair(), ...steps])).toEqual(["broken promise"]);
-    // Many tokens hold the time at which they were made.
+    // Many locks put a timestamp in their tokens. That alone does not make the worker's clock the cause.
     const made = { token: `${start}:a`, wallMs: start };
     expect(classes([...pair(made, { wallMs: start + 60_290 }), ...steps])).toEqual(["broken promise"]);
   });
@@ -505,7 +505,7 @@ describe("an overlap caused by a worker's clock", () => {
     expect(finding).toMatchObject({ class: "worker's clock" });
     expect(finding?.message).toContain("did not renew its key after its wall clock had jumped");
     expect(classes(events)).toEqual(["broken promise"]);
-    // It had gone on renewing after the step.
+    // The lock still renewed after this earlier clock jump, so the jump is not the cause.
     expect(classes([...events, back(500)])).toEqual(["broken promise"]);
   });
 });
@@ -567,7 +567,7 @@ test("a Lua script is diagnosed as trusting a worker's clock if it gets the time
         ...{ by: "lua", serverMs: start + atMs, worker: atMs < 100 ? 1 : 2 },
         scriptArgs: ["k1", "1000", "1", ...(givesTime ? [String(start + clockMs)] : [])],
       });
-    // The lock runs a function, so the history does not have its tokens.
+    // With a withLock-style lock, the tokens in the history are not the ones that the lock writes to Redis.
     return [
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] }),
       ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "t2" }], release: [400] }),
@@ -633,7 +633,7 @@ test("another worker's takeover command is not mistaken for the expired holder's
 });
 
 test("an early release is not reported if the deleted key may have been another worker's", () => {
-  // The lock writes no tokens, and takes its key in a transaction. So the trace does not show whose key it is.
+  // The lock does not write its tokens, and acquires its key in a transaction, so the trace does not show who owns the key.
   const overlap = [
     ...execution({ worker: 1, acquire: [0, 20, { token: "t1" }], release: [500, 505] }),
     command(10, "SET k1 first-value PX 1000"),
@@ -673,7 +673,7 @@ test("an acquire that returns after its lease has expired does not count as a se
 });
 
 const EPOCH_MS = 1_767_225_600_000;
-/** A script that removes old members of a sorted set, and adds one with the time of the call. */
+/** Returns the commands of a script that removes old members from a sorted set, and adds one whose score is the time of the call. */
 const enter = (worker: number, atMs: number, calledMs: number) =>
   [
     `ZREMRANGEBYSCORE k1 -inf ${EPOCH_MS + calledMs - 1_000}`,

@@ -102,10 +102,10 @@ test("fencing tokens that come from workers' clocks are diagnosed as such", () =
     ...grant(2, [20, 30], second, { acquire: [20, 30, { token: "t2", fencingToken: second, wallMs: start + 30 }] }),
   ];
   expect(classes(pair(start + 60_000, start + 20, 60_000))).toEqual(["worker's clock"]);
-  // A counter, and the clock of Redis.
+  // Tokens from a counter, or from Redis's clock, are not blamed on a worker's clock.
   expect(classes(pair(7, 6, 60_000))).toEqual(["token went backwards"]);
   expect(classes(pair(start + 5, start + 5, 0))).toEqual(["token not unique"]);
-  // The seconds of Redis also fit a worker whose clock is less than a second ahead.
+  // A token in whole seconds from Redis's clock also matches a worker's clock that is less than a second ahead.
   expect(classes(pair(start / 1_000, start / 1_000, 700))).toEqual(["token not unique"]);
 });
 

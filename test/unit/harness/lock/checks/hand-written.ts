@@ -7,7 +7,7 @@ import { judgeLock } from "../../../../../harness/lock/judge.ts";
 /** One line of a hand-written history: time in ms, then what happened. */
 export type Line = [atMs: number, op: Operation, phase: Phase, rest?: Partial<HistoryEvent>];
 
-/** What an execution does, times in ms. Parts that are left out did not happen. */
+/** The steps of a job execution, with times in ms. An omitted step did not happen. */
 export interface ExecutionScript {
   worker: number;
   job?: string;
@@ -19,7 +19,7 @@ export interface ExecutionScript {
   extend?: [invoke: number, ok: number, extra?: Partial<HistoryEvent>][];
   effect?: [invoke: number, ok?: number];
   ack?: [invoke: number, ok?: number];
-  /** `ack` without an answer, given up at this time. */
+  /** The time at which the worker gave up on an `ack` that got no reply. */
   ackUnknown?: number;
   lost?: number;
   release?: [invoke: number, ok?: number];
@@ -61,7 +61,7 @@ export function event([atMs, op, phase, rest = {}]: Line, over: Partial<HistoryE
   return { atNs: Math.round(atMs * 1e6), round: 1, arm, op, phase, worker: 0, ...rest, ...over };
 }
 
-/** The events of an execution. */
+/** Builds the history events of one job execution. */
 export function execution(script: ExecutionScript): HistoryEvent[] {
   const { worker, job = "j1", key = "k1", attempt = 1, incarnation = 1 } = script;
   const id = `${job}/${attempt}@${worker}.${incarnation}`;
@@ -82,7 +82,7 @@ export function execution(script: ExecutionScript): HistoryEvent[] {
   return lines.map((line) => event(line, of));
 }
 
-/** A fault of the registry, with the effects that it has. */
+/** Builds an event for a fault from the registry, with that fault's effects. */
 export function fault(
   atMs: number,
   action: "inject" | "heal" | "observed",
@@ -120,7 +120,7 @@ export function milestone(atMs: number, outcome: string): HistoryEvent {
   return event([atMs, "round", "info", { outcome }]);
 }
 
-/** A command that names the token of a grant comes from that worker. */
+/** Attributes a command that contains a grant's token to the worker that got the grant. */
 function withSender(one: HistoryEvent, events: readonly HistoryEvent[]): HistoryEvent {
   const { kind, args = [], scriptArgs = [], worker: sender } = (one.detail ?? {}) as Record<string, string[]>;
   const grant =
@@ -130,13 +130,13 @@ function withSender(one: HistoryEvent, events: readonly HistoryEvent[]): History
   return grant ? { ...one, detail: { ...one.detail, worker: grant.worker } } : one;
 }
 
-/** A run of one arm and one round, its events put in order. */
+/** Builds a run with one arm and one round, with its events sorted by time. */
 export function runOf(events: readonly HistoryEvent[], plan: Partial<LockPlan> = {}, armName = arm): CheckedRun {
   const ordered = events.map((each) => ({ ...withSender(each, events), arm: armName })).sort((a, b) => a.atNs - b.atNs);
   return { plan: planOf(plan), armRounds: [{ arm: armName, round: 1, events: ordered }] };
 }
 
-/** An acquire without a grant: refused, failed, or (as info) indeterminate. Without an end it never came back. */
+/** Builds an acquire that is not granted: it is refused, fails, or is indeterminate (phase `info`). Without `end`, it never returns. */
 export function attempt(
   number: number,
   [invoke, end]: [invoke: number, end?: number],
@@ -150,12 +150,12 @@ export function attempt(
   return lines.map((line) => event(line, of));
 }
 
-/** The worker is ready, and says what its lock can do. */
+/** Builds the event in which a worker reports that it is ready, and declares its lock's capabilities. */
 export function ready(atMs: number, number: number, capabilities: Record<string, unknown> = {}): HistoryEvent {
   return worker(atMs, "ready", { worker: number, detail: { capabilities } });
 }
 
-/** A line of a node's MONITOR. `by`: a client's address, `lua`, or `fault`. */
+/** Builds a command as a node's MONITOR reports it. `by` is a client's address, `lua` or `fault`. */
 export function command(
   atMs: number,
   text: string,
@@ -185,7 +185,11 @@ export function command(
   return event([atMs, "trace", "info", { key, detail }]);
 }
 
-/** What the poller of a node read. Not `placed`, as in older histories: it may have come before earlier commands. */
+/**
+ * Builds a key's state as read by a node's poller.
+ * If `placed` is false, as in older histories, the read has no server time, and may have happened before commands that precede it in the
+ * history.
+ */
 export function polled(
   atMs: number,
   value: string | null,
@@ -196,22 +200,22 @@ export function polled(
   return event([atMs, "trace", "info", { key, detail }]);
 }
 
-/** From here on the node is watched for the keys that the lock declares. */
+/** Builds the event that marks when Holdfast starts to watch a node for the keys that the lock declares. */
 export function watching(atMs: number, node = 1, db = 0): HistoryEvent {
   return event([atMs, "trace", "info", { detail: { kind: "watching", node, db, before: "", after: "" } }]);
 }
 
-/** A keyspace event of a node. */
+/** Builds a node's keyspace notification. */
 export function keyspace(atMs: number, kind: "expired" | "evicted", { node = 1, key = "k1" } = {}): HistoryEvent {
   return event([atMs, "trace", "info", { key, detail: { kind, node, physicalKey: key } }]);
 }
 
-/** The node was not watched for so many ms before this. */
+/** Builds a gap in the trace: the node was not watched for the `forMs` before `atMs`. */
 export function blind(atMs: number, forMs: number, node = 1): HistoryEvent {
   return event([atMs, "trace", "info", { detail: { kind: "gap", node, forNs: forMs * 1e6 } }]);
 }
 
-/** All findings of one check, whether they are violations, warnings or limits, and the doubts about a property. */
+/** Selects one check's findings (violations, warnings and tolerated failures), and the reasons why a property is inconclusive. */
 export const checkNamed = (name: string, property = name) => ({
   check(run: CheckedRun) {
     const { findings, warnings, limits, checkErrors } = judgeLock(run);
@@ -222,7 +226,7 @@ export const checkNamed = (name: string, property = name) => ({
     judgeLock(run).doubts.flatMap((doubt) => (doubt.property === property ? doubt.message : [])),
 });
 
-/** A fault from its injection to its healing. Without `toMs` it lasts one instant. */
+/** Builds the events that inject and heal a fault. Without `toMs`, the fault is instantaneous. */
 export function during(name: string, target: string, fromMs: number, toMs?: number, more = {}): HistoryEvent[] {
   const of = { id: `${name}@${fromMs}`, name, target, ...more };
   return toMs === undefined
@@ -230,19 +234,19 @@ export function during(name: string, target: string, fromMs: number, toMs?: numb
     : [fault(fromMs, "inject", of), fault(toMs, "heal", of)];
 }
 
-/** A worker reports on itself. A number is the longest delay of its event loop, ms. */
+/** Builds a worker's health sample. If `what` is a number, it is the longest event loop delay in ms. */
 export function sample(atMs: number, number: number, what: number | Record<string, unknown>): HistoryEvent {
   const detail = typeof what === "number" ? { loopDelayMaxMs: what } : what;
   return event([atMs, "sample", "info", { worker: number, incarnation: 1, detail }]);
 }
 
-/** A command of a worker, on its own connection, with an exact time. */
+/** Builds a command that a worker sends on its own connection, with an exact timestamp. */
 export function sent(number: number, atMs: number, text: string, more: Parameters<typeof command>[2] = {}) {
   const one = command(atMs, text, { worker: number, by: `127.0.0.1:${number}`, ...more });
   return { ...one, detail: { ...one.detail, timeErrorNs: 0 } };
 }
 
-/** A script of a worker for k1, and the commands that it calls. */
+/** Builds a worker's script call for the key k1, and the commands that the script runs. */
 export function script(number: number, atMs: number, argument: string, ...texts: string[]): HistoryEvent[] {
   return [
     sent(number, atMs, `EVALSHA sha 1 k1 ${argument}`),
@@ -250,26 +254,26 @@ export function script(number: number, atMs: number, argument: string, ...texts:
   ];
 }
 
-/** The events, with another answer to each call of this kind. */
+/** Returns the events with the outcome of every `op` call overridden by `answer`. */
 export function answered(events: readonly HistoryEvent[], op: Operation, answer: Partial<HistoryEvent>) {
   return events.map((one) => (one.op === op && one.phase !== "invoke" ? { ...one, ...answer } : one));
 }
 
 export interface HoldScript extends Partial<ExecutionScript> {
-  /** When acquire is called. Default: at the grant. */
+  /** When acquire is called, in ms. Default: the time of the grant. */
   asked?: number;
-  /** When the servers write the key. Default: at the call. */
+  /** When the servers write the key, in ms. Default: the time of the acquire call. */
   written?: number;
   ttlMs?: number;
   value?: string;
-  /** The servers that get the key. */
+  /** The nodes on which the key is written. */
   nodes?: number[];
-  /** True: the release sends no command. */
+  /** If true, the release sends no command, so the key stays in Redis. */
   keeps?: boolean;
   grant?: Partial<HistoryEvent>;
 }
 
-/** Worker N does job jN under a sound lock with the value tN, from the grant to the release. Calls take no time. */
+/** Builds a correct hold: worker N runs job jN with the lock value tN, from the grant to the release. Calls take no time. */
 export function hold(number: number, fromMs: number, toMs?: number, more: HoldScript = {}): HistoryEvent[] {
   const { asked = fromMs, written = asked, ttlMs = 1_000, value = `t${number}`, nodes = [1], key = "k1" } = more;
   const onNodes = (atMs: number, text: string) => nodes.map((node) => sent(number, atMs, text, { node, key }));

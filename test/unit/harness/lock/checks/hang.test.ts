@@ -16,7 +16,7 @@ import {
 
 const hang = checkNamed("hang");
 
-// TTL 1 s: the budget is 6 s unless the library states another.
+// With a TTL of 1 s, a call's time limit is 6 s, unless the library declares its own.
 const found = (events: HistoryEvent[]) => hang.check(runOf([...events, milestone(20_000, "gave-up")]));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
 
@@ -58,12 +58,12 @@ test("the time that an acquire waits for another holder does not count toward re
 
 test("an acquire gets one more TTL before it counts as hanging if a rival's acquire had an unknown outcome, unless the rival hung too", () => {
   const within = attempt(2, [1000, 6500], { outcome: "indeterminate" });
-  // 6.9 s, of which the other may have had the key for one.
+  // The acquire takes 6.9 s, but the rival may have held the key for 1 s of that time.
   expect(classes([...attempt(1, [1000, 7900], { outcome: "failed" }), ...within])).toEqual([]);
   expect(classes([...attempt(1, [1000, 9100], { outcome: "failed" }), ...within])).toEqual(["acquire"]);
   const both = [...attempt(1, [1000]), ...attempt(2, [1100])];
   expect(found(both)[0]).toMatchObject({ class: "acquire", count: 2 });
-  // Before one that is within its budget asked, nobody can have had it without a hang.
+  // Later acquires that are within their time limit do not excuse the hangs: they cannot have held the key before they were called.
   const late = Array.from({ length: 20 }, (_, index) => attempt(index + 3, [15_000]));
   expect(found([...both, ...late.flat()])[0]).toMatchObject({ class: "acquire", count: 2 });
 });

@@ -89,17 +89,17 @@ test("a lost-lock signal is reported if it comes after release has returned, but
   const lost = (atMs: number) =>
     event([atMs, "lost", "info", { worker: 1, incarnation: 1, key: "k1", token: "t1", error: "Cannot extend" }]);
   expect(classes([...hold, lost(505)])).toEqual([]);
-  // A renewal that was under way when the release was called may come back a little later.
+  // A renewal that was in flight when release was called may return slightly later.
   expect(classes([...hold, lost(530)])).toEqual([]);
   expect(found([...hold, lost(900)])[0]).toMatchObject({
     class: "lost after release",
   });
-  // A release that found nothing to release: the loss was true, and the signal only late.
+  // If the release found nothing to release, the lock really was lost, and the signal is merely late.
   const notOwner = hold.map((each) =>
     each.op === "release" && each.phase === "ok" ? { ...each, phase: "fail" } : each,
   );
   expect(classes([...(notOwner as HistoryEvent[]), lost(900)])).toEqual([]);
-  // What was sent before a stall is answered after it.
+  // A renewal that was sent before a Redis pause gets its reply only after the pause.
   const stall = { name: "redis-pause", target: "node:1" };
   expect(classes([...hold, fault(495, "inject", stall), fault(890, "heal", stall), lost(900)])).toEqual([]);
 });
@@ -115,7 +115,7 @@ test("an owner token that is reused for the same key is reported", () => {
     });
   const twice = [...hold(1, 0, "host-1"), ...hold(1, 200, "host-1")];
   expect(classes([...hold(1, 0, "a"), ...hold(1, 200, "b")])).toEqual([]);
-  // Of another key it is no danger: a release names both.
+  // Reusing a token for another key is safe, because a release names both the key and the token.
   expect(classes([...hold(1, 0, "host-1"), ...hold(1, 200, "host-1", "k2")])).toEqual([]);
   expect(found(twice)[0]).toMatchObject({
     class: "token used again",
@@ -177,11 +177,11 @@ test("a lock that does not resend its script after NOSCRIPT is reported", () => 
       message: 'The release call by worker 1 on k1 failed with "NOSCRIPT No matching script.".',
     },
   ]);
-  // A lock that sends its script again fails, too, if Redis forgets it once more before the next command.
+  // Even a lock that resends its script fails if the script cache is flushed again before its next command.
   const flush = { name: "redis-script-flush", target: "node:1", lasts: false };
   expect(classes([...failing, fault(505, "inject", flush), ended])).toEqual([]);
   expect(classes([...failing, fault(300, "inject", flush), ended])).toEqual(["forgotten script"]);
-  // A server that stands still carries out the flush only later.
+  // A paused server runs the flush only after it resumes.
   expect(classes([...failing, fault(300, "inject", { ...flush, doneAtNs: 505e6 }), ended])).toEqual([]);
 });
 

@@ -6,7 +6,7 @@ const validity = checkNamed("validity");
 
 const token = "token-one";
 const granted = execution({ worker: 1, acquire: [500, 520, { token }], release: [900] });
-/** Another grant by which the lock is seen to write its tokens. */
+/** An earlier grant, which shows that this lock writes its tokens to Redis. */
 const before = [
   ...execution({ worker: 2, job: "j0", key: "k0", acquire: [100, 120, { token: "token-zero" }], release: [200] }),
   command(110, "SET k0 token-zero NX PX 1000", { key: "k0" }),

@@ -18,7 +18,7 @@ import {
 
 const liveness = checkNamed("liveness");
 
-// TTL 1 s, claim interval 100 ms: a free key must be granted within 1.1 s and the time of faults.
+// With a TTL of 1 s and a claim interval of 100 ms, a free key must be granted within 1.1 s, plus the duration of any faults.
 const found = (events: HistoryEvent[], plan = {}) =>
   liveness.check(runOf([milestone(0, "load-start"), ...events], plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);
@@ -96,7 +96,7 @@ describe("a free lock that is never granted", () => {
       keyspace(1411, "expired"),
     ];
     expect(classes([...held, ...resent, ...refusedAt(700, 1300)])).toEqual([]);
-    // This one came back long before.
+    // This acquire returned long before its key expired, so it is blamed.
     const early = [
       ...attempt(1, [400, 420], { job: "c" }),
       command(410, "SET k1 t9 NX PX 1000"),
@@ -116,7 +116,7 @@ describe("a free lock that is never granted", () => {
         fault(9000, "heal", { id: `f${node}`, name: "black-hole", target: `node:${node}` }),
       ]);
     const quorum = ready(0, 2, { nodes: 5 });
-    // A vote that nobody won may keep a minority of keys for a TTL more.
+    // A quorum vote that nobody won may leave keys on a minority of the nodes for one more TTL.
     const tries = refusedAt(200, 800, 1400, 2000, 2600);
     expect(found([quorum, ...silent(5), ...tries])[0]?.message).toBe(
       "No worker acquired k1 for 2.4 s, although it had never been held and it was requested 5 times. Faults hit only node 5, so a majority of the nodes was unaffected.",
@@ -224,9 +224,9 @@ describe("a stuck worker", () => {
     const late = [ready(0, 1), ready(0, 2), ...jobs(65, 208), ...taken(2, 0, 916, 3068), ...taken(1, 1, 1732, 1941)];
     expect(classes(late)).toEqual(["wedged worker"]);
     expect(classes([...late, sample(1, 554), sample(2, 373)])).toEqual([]);
-    // Where the machine was too busy to measure, the sample says 0, and not that nothing was late.
+    // A delay of 0 means that the machine was too busy to take a measurement, not that there was no delay.
     expect(classes([...late, sample(1, 0), sample(2, 554)])).toEqual([]);
-    // One that is slow alone may be so for its lock's sake.
+    // If only one worker's event loop is slow, its lock may be the cause.
     expect(classes([...late, sample(1, 554), sample(2, 3)])).toEqual(["wedged worker"]);
   });
 

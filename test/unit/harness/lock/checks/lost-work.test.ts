@@ -109,7 +109,7 @@ describe("a job that was refused its lock until the round timed out", () => {
     });
     const events = [ready(0, 2, { tellsLoss: false }), ...arrival("j1", 0), ...tries, milestone(300, "gave-up")];
     expect(found(events)).toMatchObject([{ message: expect.stringContaining("r.sett is not a function") }]);
-    // After a fault, the first try may have left a key that keeps the others out.
+    // With a fault, the first attempt may have left a key that blocks the later attempts.
     expect(found([...events, fault(50, "inject", { name: "redis-pause", target: "node:1" })])).toEqual([]);
   });
 
@@ -153,7 +153,7 @@ describe("a job that was not delivered before the round timed out", () => {
   test("a job that was still undelivered when the round timed out is inconclusive, not lost, if the workers were busy until the end", () => {
     expect(found(round(8900))).toEqual([]);
     expect(doubts(round(8900))).toEqual([expect.stringContaining("j1, were still in the queue")]);
-    // Its worker ended while it waited for the lock.
+    // The job was delivered, but its worker exited while it waited for the lock.
     expect(found([...round(8900), ...execution({ worker: 2, deliver: 50 })])).toEqual([]);
   });
 

@@ -4,7 +4,7 @@ import { attempt, checkNamed, command, execution, fault, milestone, polled, read
 
 const orphanLock = checkNamed("orphan lock");
 
-// TTL 1 s, and a second of margin for the servers' own lateness.
+// The TTL is 1 s, and the check allows one more second for delays on the servers.
 const found = (events: HistoryEvent[]) => orphanLock.check(runOf([...events, milestone(20_000, "drained")]));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
 const set = command(5, "SET k1 t1 NX PX 1000");
@@ -28,7 +28,7 @@ test("a key that is still renewed after a failed release is reported", () => {
   expect(found([set, ...holder(500), ...renewals])).toMatchObject([
     { class: "renewed after a failed release", message: expect.stringContaining("renewed the key 3 times") },
   ]);
-  // The key is renewed by those who ask for it.
+  // Here the key is renewed by the attempts to acquire it.
   const asking = [900, 1700, 2600].flatMap((atMs, number) => [
     ...attempt(2, [atMs - 5, atMs + 5], { job: `j${number + 2}` }),
     command(atMs, "PEXPIRE k1 1000", { by: "127.0.0.1:5002" }),
@@ -80,14 +80,14 @@ test("an acquire that returns a refusal, but keeps retrying in the background an
   const before = [...holder, command(2, "SET k1 t1 NX PX 5000"), ...waits, ...tries, ...freed];
   const judged = (...events: HistoryEvent[]) => orphanLock.check(runOf([...before, ...events], { ttlMs: 5_000 }));
   expect(judged(taken)[0]?.class).toBe("taken after giving up");
-  // It notices, and gives the key back.
+  // The lock notices that it acquired the key too late, and deletes it.
   expect(judged(taken, command(1_620, "DEL k1 t2"))).toEqual([]);
-  // While the clock of the server runs too fast, nobody knows when it took the key.
+  // While the server's clock runs fast, the time at which the key was written is unknown.
   const fastClock = { name: "redis-faketime", target: "node:1", params: { speed: 2 } };
   expect(judged(taken, fault(1_000, "inject", fastClock))).toEqual([]);
-  // A release may write a marker into the key.
+  // A release may write a marker value to the key, which is not an acquisition.
   expect(judged(command(1_504, "SET k1 free PX 5000"))).toEqual([]);
-  // Somebody asks, or may have asked.
+  // Another acquire is still in progress, and may have written the key.
   expect(judged(taken, ...attempt(2, [1_400, 1_700], { job: "c" }))).toEqual([]);
 });
 
@@ -135,7 +135,7 @@ test("a refused quorum acquire that never deletes its key on a server is reporte
     fault(900, "heal", { name, target }),
   ];
   expect(classes(during("redis-pause", "node:1"))).toEqual(["left after a refusal"]);
-  // Its command may be lost, or come after the key has expired.
+  // The lock's cleanup command may be lost, or may arrive after the key has expired.
   expect(classes(during("partition", "client:2-node:1"))).toEqual([]);
   const tooLate = command(1_500, "DELIFEQ k1 t2", { worker: 2, by: "2" });
   expect(classes([...during("redis-pause", "node:1"), tooLate])).toEqual([]);

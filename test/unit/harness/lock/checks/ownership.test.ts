@@ -10,7 +10,7 @@ const inScript = (worker: number, atMs: number, token: string, ...texts: string[
   ...texts.map((text) => command(atMs, text, { worker, by: "lua", scriptArgs: [token] })),
 ];
 
-/** The lease of worker 1 ends, worker 2 takes the key, and then worker 1 sends these commands. */
+/** Worker 1's lease expires, worker 2 acquires the key, and then worker 1 sends these commands. */
 function afterTakeover(commands: readonly HistoryEvent[], second = "t2") {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], release: [900, 1_510] }),
@@ -130,7 +130,7 @@ test.for([
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),
       by(1, 5, "SET k1 secret NX PX 1000"),
-      // Worker 2 is the only one that is waiting for an acquire, so a guess would blame it.
+      // Worker 2 is the only worker with an acquire in progress, so guessing the sender would wrongly blame it.
       ...execution({ worker: 2, job: "j2", key: "k2", acquire: [400, 600], release: [700, 710] }),
       command(500, "EVALSHA renew 1 k1 secret", { worker, by: client }),
       command(500, "PEXPIRE k1 1000", { worker, by: "lua", scriptArgs: ["secret"] }),

@@ -21,7 +21,7 @@ const hold = (forMs: number, more = {}) =>
     ...more,
   });
 const set = (ttlMs = 1_000) => command(from + 2, `SET k1 t1 NX PX ${ttlMs}`);
-/** A script that renews, and what it calls. */
+/** Returns a renewal script's call, and the command that the script runs. */
 const renew = (afterMs: number, inner: string) => [
   command(from + afterMs, "EVALSHA renew 1 k1 t1"),
   command(from + afterMs + 0.01, inner, { by: "lua", scriptArgs: ["k1", "t1"] }),
@@ -30,12 +30,12 @@ const renew = (afterMs: number, inner: string) => [
 test("a renewal shortens the lease only if it sets less than the remaining TTL", () => {
   const whole = [333, 666, 999].flatMap((afterMs) => renew(afterMs, "PEXPIRE k1 1000"));
   expect(classes([...hold(1_100), set(), ...whole])).toEqual([]);
-  // 1.9 s, rounded to whole seconds.
+  // The lock rounds its TTL of 1.9 s down to whole seconds.
   const rounded = [633, 1_266].flatMap((afterMs) => renew(afterMs, "EXPIRE k1 1"));
   const [finding] = found([...hold(1_500), set(1_900), ...rounded], 1_900);
   expect(finding).toMatchObject({ class: "shortened lease", count: 1 });
   expect(finding?.message).toContain("EXPIRE k1 1 in a script gave the key only 1 s, instead of at least 1.27 s.");
-  // 0.6 s become none at all.
+  // A TTL of 0.6 s is rounded down to 0.
   expect(found([...hold(500), set(600), ...renew(200, "EXPIRE k1 0")], 600)[0]?.message).toContain(
     "gave the key no time, which deletes it",
   );
@@ -51,7 +51,7 @@ test("a renewal that adds to the remaining TTL is reported as a growing lease", 
   const renewed = (ttlsMs: readonly number[]) =>
     classes([...hold(1_300), set(), ...ttlsMs.flatMap((ttlMs, at) => renew(300 * (at + 1), `PEXPIRE k1 ${ttlMs}`))]);
   expect(renewed([1_700, 2_400, 3_100])).toEqual(["growing lease"]);
-  // Jitter, and a lock that renews for longer than it acquires.
+  // Neither a TTL with jitter, nor a constant renewal TTL that is longer than the initial one, is a growing lease.
   expect(renewed([1_700, 1_500, 2_300])).toEqual([]);
   expect(renewed([3_000, 3_000, 3_000])).toEqual([]);
 });
@@ -59,7 +59,7 @@ test("a renewal that adds to the remaining TTL is reported as a growing lease", 
 test("a renewal that passes milliseconds to EXPIRE is reported, but other longer TTLs are not", () => {
   expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 1000")])).toEqual(["wrong unit"]);
   expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 300")])).toEqual([]);
-  // After the job, a lock may keep its key for a day to remember that the job is done.
+  // After the job, a lock may keep its key for as long as a day, to record that the job is done.
   expect(classes([...hold(900), set(), ...renew(902, "EXPIRE k1 1000")])).toEqual([]);
 });
 
@@ -125,12 +125,12 @@ test("a lock that stops renewing without a fault, and then aborts its job, is re
         "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, although node 1 was available throughout.",
     },
   ]);
-  // In virtual time, the release comes at the moment of the loss.
+  // In virtual time, the release has the same timestamp as the lost-lock signal.
   const atOnce = aborted(1_200).map((one) => (one.op === "release" ? { ...one, atNs: one.atNs - 1e6 } : one));
   expect(classes(atOnce)).toEqual(["given up"]);
   // The next renewal was not due yet.
   expect(classes(aborted(700))).toEqual([]);
-  // The lock had sent a renewal, and Redis carried it out late.
+  // The lock did send a renewal, but Redis ran it late.
   expect(classes([...aborted(1_200), ...renew(1_202, "PEXPIRE k1 1000")])).toEqual([]);
   const stop = { name: "redis-pause", target: "node:1" };
   expect(classes([...aborted(1_200), fault(from + 400, "inject", stop), fault(from + 990, "heal", stop)])).toEqual([]);
@@ -176,7 +176,7 @@ test("a self-renewing lock whose script recreates its expired key is reported", 
   expect(taken([...hold(2_000), ...rival, ...anew])).toMatchObject([
     { kind: "violation", message: expect.stringContaining("worker 2 had held the lock in the meantime") },
   ]);
-  // The job is told at once, or the renewal extends nothing.
+  // There is no finding if the job is told of the loss immediately, or if the renewal writes nothing.
   expect(taken([...hold(2_000, { lost: from + 1_505 }), ...rival, ...anew])).toEqual([]);
   expect(taken([...hold(2_000), ...rival, ...renew(1_500, "GET k1")])).toEqual([]);
 });

@@ -98,7 +98,7 @@ describe("a TTL that differs from the requested one", () => {
     expect(long).toMatchObject({ class: "long lease" });
     const [short] = validity.check(runOf([given("PX 15"), ...grant()], { ttlMs: 15_000 }));
     expect(short).toMatchObject({ class: "short lease" });
-    // A least TTL of a library is no mistake, nor is one that the library names itself, if it is short.
+    // A library's minimum TTL is not a bug. Neither is a longer TTL that the library reports itself, unless it is very long.
     expect(shortened([given("EX 30"), ...grant()])).toEqual([]);
     expect(shortened([given("EX 1000"), ...grant({ validUntilMs: 1000, wallMs: 10 })])).toEqual(["long lease"]);
   });
@@ -130,7 +130,7 @@ test("a lock is reported if the expiry time that it returns (validUntil) is late
     validity.check(runOf([set(5), ...promised(validUntilMs)], { ttlMs: 1000 })).map((finding) => finding.message);
   expect(found(1_055)).toEqual([]);
   expect(found(1_900)).toEqual(["The lock told worker 1 that k1 expires 895 ms later than its key does in Redis."]);
-  // The promise is read by a clock that a fault has moved.
+  // The promised expiry cannot be checked, because a fault has moved the worker's clock.
   const stepped = fault(0, "inject", { name: "worker-clock", target: "worker:1", params: { step: 1_000 } });
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);
 });

@@ -15,7 +15,7 @@ const scheduleWith = (count, name = "redis-pause", seed = 0) => ({
   seed,
 });
 
-/** `behave` gives the outcome of each schedule. `see` shows a schedule to the collection, as a search does. */
+/** Creates a defect collector. `behave` returns each schedule's outcome, and `see` passes a schedule to the collector, as a search does. */
 function collection(behave, { isAimed, ...options } = {}) {
   const seen = { played: 0, schedules: 0 };
   const play = async (schedule) => ++seen.played && outcomeWith({ moments, ...behave(schedule) });
@@ -92,7 +92,7 @@ test("a violation stays unconfirmed, and is not retried, if a fresh process repr
   expect([defects.all, defects.doubt(), asked]).toEqual([[], expect.stringContaining("exclusion: broken promise"), 1]);
 });
 
-/** The defect needs so many faults of one name. */
+/** Simulates a defect that appears only with enough faults. `counts` gives the required number for each fault name. */
 const needing =
   (counts) =>
   ({ faults }) =>

@@ -20,7 +20,7 @@ export const holder = {
   longestTtlMs: 0,
 };
 
-/** The outcome of a schedule in which nothing happened, but for what `over` says. */
+/** Returns the outcome of an uneventful schedule, with the overrides in `over`. */
 export const outcomeWith = (over = {}) => ({
   findings: [],
   warnings: [],

@@ -20,7 +20,7 @@ test("a fault's description names only commands that the lock has sent", () => {
   expect(new Set(steps.match(/[A-Z]{3,}/g))).toEqual(new Set(lock.commands));
 });
 
-// A schedule without a plan would be skipped silently.
+// The search would silently skip a schedule that has no valid plan.
 test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
   "every schedule that targets a command of the lock %s yields a valid plan, and together they use every applicable fault",
   async (name) => {
@@ -33,7 +33,7 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
       planOfSchedule(schedule, subject).rounds[0].faults.map((fault) => fault.name),
     );
     expect(planned).toContain("reset-after-apply");
-    // Only a single server has a replica.
+    // redis-failover applies only to a single server, because Redlock's nodes have no replicas.
     expect(COMMAND_FAULTS.filter((fault) => !SEARCH_FAULTS[fault].needs && !planned.includes(fault))).toEqual(
       name === "redlock" ? ["redis-failover"] : [],
     );

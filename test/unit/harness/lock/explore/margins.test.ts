@@ -14,7 +14,7 @@ const breaksIf =
     fault !== undefined && isHarmful(fault);
 
 test("the longest worker pause that a lock tolerates is the minimum over all start times, less the 100 ms between a competing worker's attempts", async () => {
-  // The least of the lease is left right before the renewal.
+  // The remaining lease is shortest just before the renewal.
   const pauses = ({ name, when, forMs }) => name === "worker-stop" && forMs > (when.atMs === 396 ? 820 : 1_200);
   const [stop, ...others] = await findToleranceMargins(renewing, breaksIf(pauses));
   expect(stop).toEqual({

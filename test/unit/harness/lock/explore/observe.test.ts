@@ -114,7 +114,7 @@ test.each([
     const isManual = capabilities.renewal === "manual";
     const observed = await observeLock(isManual ? { capabilities } : lock, play);
     expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
-    // The search goes by the renewal that was seen, and not by the declared one.
+    // The search uses the renewal mode that it observed, not the one that the lock declares.
     expect(played[isManual ? 0 : 1].jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
     expect(played.filter(({ visibilityMs }) => !visibilityMs)).toHaveLength(isManual ? 1 : 2);
   },

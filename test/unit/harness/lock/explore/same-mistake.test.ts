@@ -5,7 +5,7 @@ import { type FindingGroup, isSymptomOfSameBug } from "../../../../../harness/lo
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { command, keyspace } from "../../lock/checks/hand-written.ts";
 
-/** @param tags of the findings, with the root first */
+/** Builds a group of findings. @param tags the findings' tags, with the root cause first */
 function seen(
   tags: string[],
   faults: string[],

@@ -34,15 +34,15 @@ const drawn = (name, count) =>
 const job = (atMs, forMs = 50) => ({ key: "k1", atMs, forMs });
 const calm = { workers: 2, jobs: [job(0), job(100)], faults: [], seed: 0 };
 
-/** A schedule as lines. Jobs that are those of `usual` are left out. */
+/** Formats a schedule as lines of text. Settings and jobs that are the same as in `usual` are omitted. */
 function listed({ jobs, faults, ...settings }, usual) {
   const set = Object.entries(settings).flatMap(([name, value]) => (value === usual?.[name] ? [] : `${name}=${value}`));
   const load = jobs === usual?.jobs ? [] : jobs.map(({ key, atMs, forMs }) => `${key}@${atMs}+${forMs}`);
   return `- ${[[...set, ...load].join(" "), ...faults.map((fault) => serializeFault(fault).plan)].filter(Boolean).join("\n  ")}\n`;
 }
 
-// A lock that passes has passed these schedules, and an emitted test finds its defect again by a seed and a count. So a change of
-// the lists must be meant. `vitest -u` writes them again.
+// These schedules define what a lock has passed, and a generated regression test finds its defect again by a seed and a count.
+// Any change to the lists must therefore be deliberate. Update the snapshots with `vitest -u`.
 describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   test("the schedules generated for a lock match their snapshot", async () => {
     const lock = known(name);

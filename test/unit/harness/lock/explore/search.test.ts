@@ -7,7 +7,7 @@ import { describeScheduleSteps, parseSchedule, type Schedule } from "../../../..
 import { searchForKnownDefect, searchForLockDefects } from "../../../../../harness/lock/explore/search.ts";
 import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
 
-/** A search whose schedules take a millisecond each. A finding with `isWarning` is a warning at 300 ms. */
+/** Sets up a fake search whose schedules take 1 ms each. A finding with `isWarning` is reported as a warning at 300 ms. */
 function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
   const seen = { defects: [], counts: [], played: [] };
   const outcomeOf = (schedule: Schedule) => {
@@ -36,7 +36,7 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
   return { seen, options, run };
 }
 
-/** `defects` has a defect again if it got a better schedule. */
+/** Runs a fake search. A defect appears in `defects` again each time the search finds a better schedule for it. */
 async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
   const { seen, options } = fakeSearch(findingsOf, more);
   return { ...(await searchForLockDefects(options)), ...seen };
@@ -107,7 +107,7 @@ test("the lock search reports progress while it shrinks, but does not count shri
   expect(counts.length).toBeGreaterThan(tried.schedules);
 });
 
-/** The defects that the test of a stolen key reports. Its fault waits for DEL. */
+/** Returns the defects that the regression test for a stolen key reports. That test's fault is triggered by a DEL. */
 async function foundAgain(
   findingsOf: (schedule: Schedule) => Finding[],
   foundAfter = 1,
@@ -131,9 +131,9 @@ test("a regression test searches for its lock defect if the stored schedule no l
     has(name)(schedule) ? [finding("exclusion", kind)] : [];
   const tags = ["exclusion: broken promise"];
   expect(await foundAgain(under("delay-request", "broken promise"))).toEqual({ tags, schedules: 1 });
-  // An aimed schedule shows it.
+  // Here the defect is reproduced by a targeted schedule.
   expect(await foundAgain(under("redis-oom", "broken promise"))).toMatchObject({ tags });
-  // Only a random one does.
+  // Here the defect is reproduced only by a random schedule.
   expect(
     await foundAgain((schedule) => (schedule.jobsThrow ? [finding("exclusion", "broken promise")] : []), 50),
   ).toEqual({ tags, schedules: 100 });
@@ -201,7 +201,7 @@ test("the lock search does not report a consequence of an earlier defect as a ne
     { holder },
   );
   expect(defects.map(({ tag }) => tag)).toEqual(["liveness: no grant"]);
-  // The table has both violations.
+  // The table of properties still shows both violations.
   expect(properties.map(({ name, state }) => `${name} ${state}`)).toEqual(["liveness violated", "lost work violated"]);
 });
 

@@ -7,7 +7,7 @@ import type {
   WorkerProcessOptions,
 } from "../../../../../harness/lock/run/worker-process.ts";
 
-/** A pool whose processes are only names; `retire` is what a worker does at the end of its work. */
+/** Creates a worker pool with fake processes, and records which of them are started and killed. */
 function pool() {
   const started: WorkerProcessOptions[] = [];
   const killed: number[] = [];

@@ -13,7 +13,7 @@ import {
 } from "../../../../../harness/lock/matrix/schedule.ts";
 import { cellOf, lockOf, scenarioOf } from "./matrix-under-test.ts";
 
-/** Scenarios of a whole matrix on two cores: length of the load, weight, and how long a cell of it took, s. */
+/** Measurements from a full matrix on two cores: each scenario's load duration in ms, its weight, and the time per cell in seconds. */
 const MEASURED: readonly [name: string, roundMs: number, weight: number, tookS: number][] = [
   ["outage", 22_500, 0.3, 25.5],
   ["article", 6_000, 1.5, 9.7],
@@ -43,14 +43,14 @@ const MEASURED: readonly [name: string, roundMs: number, weight: number, tookS: 
 const CAPACITY = 8;
 
 interface Played {
-  /** When everything was over, s. */
+  /** When the last cell finished, in seconds. */
   endS: number;
-  /** Cells that ran at this moment. */
+  /** Returns the number of cells that were running at second `s`. */
   runningAt(s: number): number;
   beganAt(cell: LockScenarioCell): number[];
 }
 
-/** The scheduler on a clock of its own. `late` cells are to run once more. */
+/** Runs the scheduler on a simulated clock. The cells in `late` ask to be run a second time. */
 async function play(
   cells: readonly LockScenarioCell[],
   tookS: (cell: LockScenarioCell) => number,
@@ -102,7 +102,7 @@ const cells = locks.flatMap((lock) =>
   ),
 );
 const tookS = ({ scenario }: LockScenarioCell) => MEASURED.find(([name]) => name === scenario.name)![3];
-/** No schedule can be shorter. */
+/** The lower bound on the total time of any schedule, in seconds. */
 const minS = cells.reduce((sum, cell) => sum + estimateCpuWeight(cell, 0, CAPACITY) * tookS(cell), 0) / CAPACITY;
 
 test("the matrix scheduler finishes within 10% of the ideal time, and keeps several tests running until near the end", async () => {
@@ -134,7 +134,7 @@ interface Item {
   weight: number;
 }
 
-/** Items that end when they are told to; `running` shows which have begun. */
+/** Schedules tasks that finish only when the test says so. `running` shows which of them have started. */
 function workshop(
   items: readonly Item[],
   capacity: number,
@@ -311,7 +311,7 @@ test("lock-scenario tests that need the same servers are spread out, and each ru
   const ordered = orderMatrixCells(cells);
   expect(new Set(ordered)).toEqual(new Set(cells));
   expect(ordered).toHaveLength(cells.length);
-  // Six lanes: each turn has a cell of every lane, after the first turn each of another scenario.
+  // Six locks are interleaved: each turn has one cell per lock, and after the first turn those cells have different scenarios.
   const turn = (nth: number) => ordered.slice(nth * 6, nth * 6 + 6);
   expect(new Set(turn(3).map(({ lock }) => lock.name)).size).toBe(6);
   expect(new Set(turn(3).map((cell) => cell.scenario.name)).size).toBe(6);

@@ -126,7 +126,7 @@ describe("the plan of a lock experiment", () => {
     const arrivals = (changed: Parameters<typeof experiment>[0]) =>
       makeLockPlan(experiment(changed)).rounds.map((round) => round.arrivals);
     const base = plan.rounds.map((round) => round.arrivals);
-    // Other faults, keys or job times leave the rest as it was.
+    // Changing the faults, keys or job times leaves the rest of the plan unchanged.
     expect(arrivals({ faultText: "none" })).toEqual(base);
     expect(arrivals({ values: { workers: 8, ttl: 1 } })).toEqual(base);
     const constant = arrivals({ job: { ...ref("webhook"), time: { kind: "constant", ms: 3 } } });
@@ -143,7 +143,7 @@ describe("the plan of a lock experiment", () => {
   test("planned jobs arrive at the requested rate, in order and within the round, and have unique names", () => {
     const plan = makeLockPlan(experiment({ values: { rounds: 60 } }));
     const all = plan.rounds.flatMap(({ arrivals }) => arrivals);
-    // 60 rounds of 5 s at 20/s: 6,000 expected; the seed is fixed, so this is a fact about it.
+    // 60 rounds of 5 s at 20 jobs/s give about 6,000 jobs. The seed is fixed, so the count is deterministic.
     expect(all.length).toBeGreaterThan(5_600);
     expect(all.length).toBeLessThan(6_400);
     expect(new Set(all.map(({ job }) => job)).size).toBe(all.length);
@@ -153,7 +153,7 @@ describe("the plan of a lock experiment", () => {
       expect(Math.max(...times)).toBeLessThan(5_000_000);
       expect(times.every(Number.isInteger)).toBe(true);
     }
-    // The default job time: 5 to 8 % beyond the visibility timeout of 2 s, none beyond its cut.
+    // With the default job time, 5 to 8% of jobs exceed the 2 s visibility timeout, and none exceeds the 3 s maximum.
     const beyond = all.filter(({ durationUs }) => durationUs > 2_000_000).length / all.length;
     expect(beyond).toBeGreaterThan(0.05);
     expect(beyond).toBeLessThan(0.08);

@@ -4,7 +4,7 @@ import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
 import { measureContention } from "../../../../../harness/lock/result/contention.ts";
 import { attempt, command, execution, fault, polled, ready, runOf, worker } from "../checks/hand-written.ts";
 
-/** TTL 1 s. */
+/** Measures the contention in a round with these events and a TTL of 1 s. */
 function contention(...events: (HistoryEvent | HistoryEvent[])[]) {
   const { plan, armRounds } = runOf(events.flat());
   return measureContention(analyzeLockRound(armRounds[0]!, plan));

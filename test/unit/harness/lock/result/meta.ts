@@ -1,6 +1,6 @@
 import type { LockRunMeta } from "../../../../../harness/lock/judge-run.ts";
 
-/** What a runner would say of a run. */
+/** Sample metadata for a lock run, as a runner would supply it. */
 export const meta: LockRunMeta = {
   id: "lock-20260101T000000Z-abcdef",
   startedAt: "2026-01-01T00:00:00.000Z",

@@ -8,7 +8,7 @@ import {
   startWorkerProcess,
 } from "../../../../../harness/lock/run/worker-process.ts";
 
-/** A process that notes the calls that it gets. It answers `load` only when the test says so. */
+/** A fake process that records the calls it receives. It replies to `load` only when the test says so. */
 function slowProcess() {
   const calls: string[] = [];
   const control = { calls, endLoading: () => {}, exit: (_: WorkerExit) => {} };

@@ -11,7 +11,7 @@ const template = (role: KeyTemplate["role"], before: string): KeyTemplate => ({
 });
 const templates = [template("lock", "p:lock:"), template("counter", "p:fence:")];
 
-/** Interprets lines of `client command arguments...`, words one space apart. */
+/** Interprets MONITOR lines that are written as `client command arguments...`, separated by single spaces. */
 function traced(...lines: string[]): TracedRedisCommand[] {
   const interpret = createMonitorInterpreter({
     node: 1,

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { readAnswer } from "../../../../../harness/faults/proxy/connection/flow.ts";
 import { ProxyTrace } from "../../../../../harness/lock/trace/proxy-trace.ts";
 
-/** The trace of requests with the replies of the real server, as lines. */
+/** Traces pairs of a request and the reply that a real server gives, and returns one line per trace entry. */
 function traceOf(...exchanges: [request: string[], reply: string][]): string[] {
   const lines: string[] = [];
   const trace = new ProxyTrace(1);

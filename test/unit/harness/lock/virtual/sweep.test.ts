@@ -20,7 +20,7 @@ const { meta } = await import("../result/meta.ts");
 const none = await loadWorkload<LockModule>("locks/controls#none");
 const job = await loadWorkload<Job>("jobs#email");
 
-/** Two workers with four places each, and jobs of 1 ms. */
+/** A sweep with two workers of four slots each, and jobs of 1 ms. */
 const planned: PlannedSweep = {
   of: "rate",
   values: undefined,

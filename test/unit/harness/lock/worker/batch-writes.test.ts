@@ -27,7 +27,7 @@ test("a Redis client with write batching gets replies to commands that it sent b
 test("with write batching, commands from one event loop turn are written together, and each gets its own reply", async () => {
   const { bytesWritten } = client.stream;
   const answers = [client.set("a", "1"), client.incr("a"), client.get("a")];
-  // Nothing has left yet, the end of the turn sends it.
+  // Nothing has been sent yet. The commands are flushed at the end of this event loop turn.
   expect(client.stream.writableCorked).toBe(1);
   expect(client.stream.writableLength).toBeGreaterThan(0);
   await new Promise((resolve) => setImmediate(resolve));

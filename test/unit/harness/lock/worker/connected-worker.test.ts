@@ -15,7 +15,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-/** Runs four cycles in two lanes and gives what is in the journal then. */
+/** Runs four lock cycles, two at a time, and returns the journal's entries. */
 async function entriesOf(
   { holdMs, acquire }: { holdMs?: number; acquire?: () => AcquireOutcome } = {},
   token = 'a "quoted" token',
@@ -37,7 +37,7 @@ async function entriesOf(
     cycles: 4,
     ...(holdMs ? { holdMs } : {}),
   });
-  // Nothing ends it but the number of its cycles.
+  // Wait for the load to finish its four cycles, so that `end` does not cut it short.
   await new Promise((resolve) => setTimeout(resolve, 30));
   await end();
   journal.close();
@@ -117,7 +117,7 @@ test("a worker's leak check counts each poll as 10 ms of its time limit, however
 
 test("a worker's leak check reports a real timer until it is cleared", async () => {
   const leftovers = watchLeakedHandles();
-  // Several, since a timer of the test runner may end meanwhile.
+  // Start several timers, because one of the test runner's own timers may end in the meantime and offset a single one.
   const timers = Array.from({ length: 10 }, () => setInterval(() => {}, 10_000));
   expect(await leftovers(30)).toContain("Timeout");
   for (const timer of timers) clearInterval(timer);

@@ -19,7 +19,7 @@ interface Situation {
   grant?: AcquireOutcome;
   release?: ReleaseOutcome;
   latest?: boolean | Error;
-  /** Outcomes of the tries to acknowledge, in order; the last one repeats. */
+  /** The outcomes of successive attempts to acknowledge. The last one repeats. */
   acks?: (true | Error)[];
   plan?: Partial<WorkerAssignment["plan"]>;
   look?: boolean;
@@ -30,8 +30,8 @@ interface Situation {
 }
 
 /**
- * Executes one delivery, or several that came together, and gives the steps as `op phase outcome`, with `| written` after
- * each flush; and how long acquires took, in readings of the clock.
+ * Executes one delivery, or several that arrived together. Returns the steps as `op phase outcome`, with `| written` after
+ * each flush. The duration of each acquire is added to `took`, on a fake clock that advances 1 ms per reading.
  */
 async function steps(
   situation: Situation,
@@ -258,7 +258,7 @@ test.each([true, undefined, null, { outcome: "ok" }, { outcome: "granted" }])(
   },
 );
 
-/** Renews every 100 ms under a TTL of 250 ms; extend gives one outcome after the other, then goes on with the last. */
+/** Starts renewing every 100 ms with a TTL of 250 ms. `extend` returns the given outcomes in order, and then repeats the last one. */
 function renewing(...outcomes: (ExtendOutcome | Promise<ExtendOutcome>)[]) {
   const log: string[] = [];
   const start = Date.now();

@@ -14,7 +14,7 @@ afterEach(async () => {
   for (const server of servers.splice(0)) server.close();
 });
 
-/** A server that tells each client the address it came from, as a RESP status. */
+/** Starts a server that replies to each client with the client's source address, as a RESP simple string. */
 async function mirror(): Promise<number> {
   const server = createServer((socket) => {
     socket.on("error", () => {});

@@ -21,7 +21,7 @@ test("the probe that measures baseline Redis latency sends one PING at a time, w
     { now: () => nowNs, record: ({ detail }) => recorded.push(detail) },
   );
   onTestFinished(probe.close);
-  // A round trip before the connection is ready is dropped.
+  // Retry, because a round trip that is attempted before the connection is ready is dropped.
   await vi.waitFor(
     () => {
       if (recorded.length > 0) return;

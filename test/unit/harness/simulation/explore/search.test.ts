@@ -237,7 +237,7 @@ describe("a simulated failover that loses a write", () => {
     expect([verdict, limits]).toEqual(["failed", []]);
   });
 
-  /** The bug needs two faults that the search first draws together with a failover. */
+  /** Searches for a bug that needs two faults, which first occur together in a schedule that also has a failover. */
   async function bugBesideFailover(isAlsoLimit) {
     const { orders } = await searched(undefined, { timeMs: 3_000 });
     const isFailover = ({ name }) => name === "redis-failover";
@@ -380,7 +380,7 @@ test.each([{ timeMs: 3 }, { schedules: 4 }])(
 );
 
 describe("a simulation search that continues after its first finding", () => {
-  /** Each fault breaks the same property in the same way. */
+  /** Lists the causes that a search reports when every fault violates the same property in the same way. */
   async function listCauses(causeOf) {
     const behave = ({ faults, passesOver = [] }) => {
       if (faults.length === 0) return {};

@@ -4,7 +4,7 @@ import { runScript } from "../../../../../harness/simulation/redis/lua.ts";
 /** Runs a Lua script against a stub Redis that echoes each command. */
 const run = (script: string) => runScript(script, ["k"], ["mine"], { call: (words) => words.join(" ") });
 
-// The values are those of redis-server 7.0.15.
+// The expected values are what redis-server 7.0.15 returns.
 test.each([
   ["return redis.call('set', KEYS[1], 1700000000 * 1000000 + 123456)", "set k 1700000000123456"],
   ["return redis.call('set', KEYS[1], 0.1)", "set k 0.10000000000000001"],

@@ -3,7 +3,7 @@ import { RedisModel } from "../../../../../harness/simulation/redis/model.ts";
 
 const VALUE = "x".repeat(10_000);
 
-/** A server with room for three values, which holds a, b and c. Only b and c expire. */
+/** Creates a server with memory for three values, filled with a, b and c. Only b and c have a TTL. */
 function filled(policy) {
   const clock = { ms: 0 };
   const model = new RedisModel({ nowMs: () => clock.ms, schedule: () => () => {} });

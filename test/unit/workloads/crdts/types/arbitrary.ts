@@ -11,7 +11,7 @@ import {
 } from "../../../../../workloads/crdts/types/document.ts";
 import { initialHlc, joinHlc, type Timestamp, tickHlc } from "../../../../../workloads/crdts/types/hlc.ts";
 
-/** Keys that break naive objects, and two that a locale takes for one. */
+/** Keys that break a map built on a plain object, and two Unicode spellings of "é" that a locale comparison treats as equal. */
 export const KEYS = ["price", "__proto__", "constructor", "", "1", "10", "\u00e9", "e\u0301"] as const;
 export const VALUES: readonly unknown[] = [1, Number.NaN, -0, undefined, null, "", [], {}, "text"];
 export const REGIONS = ["fra", "cai", "iad"] as const;
@@ -43,7 +43,7 @@ export const steps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 30 },
 );
 
-/** Three documents that came about as documents do: by operations and merges, with clocks that step. */
+/** Builds three realistic documents by applying operations, merges and clock jumps. */
 export function documentsAfter(all: readonly Step[]): [Document, Document, Document] {
   const documents: [Document, Document, Document] = [emptyDocument(), emptyDocument(), emptyDocument()];
   const stamps: Timestamp[] = REGIONS.map(initialHlc);

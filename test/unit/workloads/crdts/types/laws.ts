@@ -3,8 +3,8 @@ import { expect } from "vitest";
 import { deepFreeze } from "./arbitrary.ts";
 
 /**
- * A merge is commutative, associative and idempotent, changes none of its inputs, and returns its first argument itself
- * when the second brings nothing new. `essence` picks the part of the state that the laws are about.
+ * Asserts that a merge is commutative, associative and idempotent, mutates none of its inputs, and returns its first argument
+ * itself if the second adds nothing new. `essence` selects the part of the state that the laws apply to.
  */
 export function holdsTheLaws<State>(
   states: fc.Arbitrary<readonly [State, State, State]>,

@@ -6,7 +6,7 @@ const { said, story, cause } = about(/^fencing$/);
 const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
 const fenced = (number, fromMs, fencingToken, { toMs = fromMs + 50, wallMs = undefined, ...more } = {}) =>
   hold(number, fromMs, toMs, { nodes: [], grant: { fencingToken, wallMs }, ...more });
-/** A command for a key that belongs to no lock. */
+/** Builds a command on a key that belongs to no lock. */
 const sent = (number, atMs, text, more = {}) => sentForLock(number, atMs, text, { key: text.split(" ")[1], ...more });
 const BACKWARDS = "token went backwards";
 
@@ -65,7 +65,10 @@ describe("a lock's fencing tokens", () => {
     [[1, 1_300, "INCRBYFLOAT n 1"], ""],
   );
   const EPOCH = 1_700_000_000_000;
-  /** The clock of worker 2 is behind. Each token is `offMs` before its worker's clock. */
+  /**
+   * Builds two grants whose tokens are timestamps.
+   * Worker 2's clock is `behindMs` behind, and each token is `offMs` behind its worker's clock.
+   */
   const clocks = (behindMs, unitMs, offMs = 0) =>
     [
       [1, 1_000, 0],

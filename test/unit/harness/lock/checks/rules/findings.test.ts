@@ -68,7 +68,7 @@ describe("a finding", () => {
   const left = hold(1, 100, 200, { keeps: true, ttlMs: 1_000 });
   const places = ({ findings, warnings, limits }) =>
     [findings, warnings, limits].map((list) => list.map((one) => one.class));
-  /** The key of a refused acquire stays, and others are refused long after it. */
+  /** A refused acquire leaves its key in Redis, and other acquires are refused long afterwards. */
   const leftByRefusal = [attempt(3, [100, 110], { job: "j3" }), sent(3, 105, "SET k1 t3 NX PX 1000")];
   const refusals = [2_000, 4_000].map((atMs) => attempt(2, [atMs, atMs + 10], { job: `r${atMs}` }));
   rule(

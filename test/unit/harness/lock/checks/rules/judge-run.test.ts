@@ -13,7 +13,7 @@ const scenarios = [
   { name: "unreached", reach: [{ name: "a pause", reached: () => false }] },
 ];
 
-/** A comparison in round 1, and a trial in round 2. */
+/** Judges a run whose first round is the comparison, and whose second round is a trial. */
 function judged(compared, tried?, { trial = {}, lock = {}, ...options } = {}) {
   const [comparison] = runWith(compared).armRounds;
   const [round] = runWith(tried ?? [], { lock }).armRounds;

@@ -5,7 +5,7 @@ import { about, has, row, rule } from "./rule.ts";
 const { said, cause, story, found } = about(/^ownership:/);
 const UNGUARDED = "warning: unguarded";
 const untraced = { nodes: [] };
-/** Worker 2 holds from 2 s. Its key expires at 3 s. */
+/** Worker 2 holds the lock from 2 s, and its key expires at 3 s. */
 const victim = (toMs = 2_900, more = {}) => hold(2, 2_000, toMs, { keeps: true, ...more });
 const del = (atMs = 2_500, number = 1) => sent(number, atMs, "DEL k1");
 const checked = (number, argument, text) => script(number, 2_500, argument, "GET k1", text);

@@ -70,7 +70,7 @@ describe("a refused acquire", () => {
   test("a withLock wrapper that keeps throwing errors on a free lock is reported", () =>
     expect(said([hold(1, 100, 200), tries(2_000, 4_000, { outcome: "failed" })], wrapper)).toBe("no grant"));
 
-  /** The lock may be refused up to this time, and no longer. */
+  /** Tests that refusing the lock is correct until `toMs`, and a finding 1 ms later. */
   const takenUntil = (name, toMs, events, setting?) =>
     rule(
       `refusing a lock is correct until ${name}`,
@@ -460,7 +460,7 @@ describe("the answer to a release", () => {
 describe("a worker that takes no job", () => {
   const { said, story, found } = about(/wedged/);
   const WEDGED = "wedged worker";
-  /** A job waits from 1 s until worker 2, which says nothing else, takes it. */
+  /** A job waits in the queue from 1 s until worker 2, which has no other events, takes it. */
   const waits = (forMs, more = {}) => [arrival("j1", 1_000), execution({ worker: 2, deliver: 1_000 + forMs, ...more })];
   rule(
     "an idle worker counts as stuck once it leaves a job waiting for the queue's polling interval plus one second",

@@ -6,7 +6,7 @@ import { about, has, row, rule, runWith } from "./rule.ts";
 
 const { said, cause, story } = about(/^release$/);
 const auto = { lock: { renewal: "auto" } };
-/** Worker 1 is told at 200 that it lost its lock, and never releases. */
+/** Worker 1 is told at 200 ms that it lost its lock, and never releases it. */
 const abandoned = (ttlMs, more = {}) => hold(1, 100, undefined, { lost: 200, ttlMs, ...more });
 const refused = (fromMs, toMs = fromMs + 10, more = {}) => attempt(2, [fromMs, toMs], { job: "j2", ...more });
 const oneCommand = { effects: { link: "interrupted", hitsOneCommand: true } };

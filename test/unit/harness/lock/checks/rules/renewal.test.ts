@@ -9,7 +9,7 @@ const renew = (atMs, ttlMs = 1_000, number = 1, node = 1) => sent(number, atMs, 
 const pause = (fromMs, toMs) => during("redis-pause", "node:1", fromMs, toMs);
 const silent = { lock: { tellsLoss: false } };
 const real = { real: true };
-/** The key is written at 2 s, and expires at 3 s. */
+/** Worker 1 holds the lock until `toMs`. Its key is written at 2 s, and expires at 3 s. */
 const until = (toMs, more = {}) => hold(1, 2_000, toMs, { keeps: true, ...more });
 const awake = (delayMs = 10) => [1_500, 2_500, 3_500].map((atMs) => sample(atMs, 1, delayMs));
 

@@ -10,7 +10,7 @@ function roundOf(events, setting?) {
 const real = { real: true };
 
 describe("matching a holder to its Redis key", () => {
-  /** The entries of the hold of job j1, whose acquire lasts from 100 to 200 ms. */
+  /** Returns the Redis entries that are attributed to job j1's hold, whose acquire lasts from 100 to 200 ms. */
   const claimed = (events, setting?, token?) => {
     const round = roundOf([hold(1, 200, 900, { asked: 100, nodes: [], grant: { token } }), events], setting);
     return round

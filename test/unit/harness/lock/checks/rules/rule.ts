@@ -9,9 +9,9 @@ import { milestone, runOf, worker } from "../hand-written.ts";
 export type History = readonly (HistoryEvent | false | undefined | History)[];
 
 export interface Setting extends JudgeOptions {
-  /** What the lock says that it can do. */
+  /** The capabilities that the lock declares. */
   lock?: Record<string, unknown>;
-  /** True: on real servers, whose times may be 50 ms late. Default: in virtual time. */
+  /** If true, the history is from real servers, whose timestamps may be 50 ms late. By default, it is from virtual time. */
   real?: boolean;
   plan?: Partial<LockPlan>;
   arm?: string;
@@ -29,7 +29,7 @@ export function runWith(history: History, { lock = {}, real, plan, arm, endMs = 
 
 export const judge = (history: History, setting: Setting = {}) => judgeLock(runWith(history, setting), setting);
 
-/** Reads the judgement for the findings whose property or tag fits. */
+/** Returns helpers that judge a history and describe the findings whose property or tag matches `topic`. */
 export function about(topic: RegExp, usual: Setting = {}) {
   const found = (history: History, setting: Setting = {}): Finding[] => {
     const all = { ...usual, ...setting, lock: { ...usual.lock, ...setting.lock } };
@@ -42,14 +42,14 @@ export function about(topic: RegExp, usual: Setting = {}) {
   const label = ({ kind, limit, class: name }: Finding) => (kind === "violation" ? name : `${limit ?? kind}: ${name}`);
   return {
     found,
-    /** A violation by its class, and the others as `warning: class` or `lost writes: class`. "": nothing. */
+    /** Lists the findings: a violation as its class, and others as `warning: class` or `lost writes: class`. Empty if there are none. */
     said: (history: History, setting?: Setting) => found(history, setting).map(label).sort().join(", "),
-    /** The cause of the first finding, as `proven: sentence`. "": it has none. */
+    /** Returns the first finding's cause, such as `proven: sentence`, or an empty string if it has no diagnosis. */
     cause(history: History, setting?: Setting) {
       const { diagnosis } = found(history, setting)[0]!;
       return diagnosis ? `${strengthOf(diagnosis)}: ${diagnosis.cause}` : "";
     },
-    /** What a reader is told of each finding: the message, the cause, the fix and the evidence. */
+    /** Returns what a report shows for each finding: the message, the cause, the fix and the evidence. */
     story: (history: History, setting?: Setting) =>
       found(history, setting)
         .flatMap((one) => [
@@ -63,7 +63,7 @@ export function about(topic: RegExp, usual: Setting = {}) {
   };
 }
 
-/** The row of a property in the table: what it counted if it held, or else its state and reason. */
+/** Summarizes a property's row in the results table: its count if it passed, and otherwise its state and the reason. */
 export function row(name: string, history: History, setting?: Setting) {
   const { properties, leftOut } = judge(history, setting);
   const own = properties.find((property) => property.name === name);
@@ -74,7 +74,7 @@ export function row(name: string, history: History, setting?: Setting) {
 
 export const has = (text: string) => expect.stringContaining(text);
 
-/** Tests a rule from both sides: `play` gets each input, and must give the result beside it. */
+/** Tests a rule on both sides of its boundary: for each pair in `sides`, `play(input)` must equal the result. */
 export function rule(name: string, play: (input) => unknown, ...sides: [input: unknown, result: unknown][]) {
   test(name, () => {
     for (const [at, [input, result]] of sides.entries()) expect.soft(play(input), `side ${at + 1}`).toEqual(result);
