@@ -1,10 +1,10 @@
 import type { TestProject } from "vitest/node";
 import { findRedis } from "../harness/redis/find.ts";
 
-/** The projects of `npm test`. Their tests say whether they need a Redis: see `needs-redis.ts`. */
+/** The vitest projects of `npm test`. They can run without Redis, because each test declares whether it needs one (`needs-redis.ts`). */
 const RUNS_WITHOUT_REDIS = ["unit", "unit-isolated", "e2e"];
 
-/** Finds a Redis before the first test, or fetches one, so that no test waits for a download or makes its own. */
+/** Finds or downloads Redis once, before the first test, so that no test waits for a download or starts its own. */
 export async function setup(project: TestProject): Promise<void> {
   try {
     await findRedis({ onProgress: (line) => console.error(line) });

@@ -7,7 +7,7 @@ import { isShort } from "./size.ts";
 const PROGRAMS = resolve("test/bench/programs/simulations");
 const IN_A_ROW = ["--assume", "no-separate-trials"];
 
-/** How much sooner `harness app --virtual` has its verdict. */
+/** Measures how much faster `harness app --virtual` reaches a verdict than a run on real processes. */
 export const app: Benchmark = {
   name: "app",
   method:
@@ -29,7 +29,7 @@ export const app: Benchmark = {
   },
 };
 
-/** Resolves with the seconds until the verdict. */
+/** Runs `harness app` on the mail worker, and resolves with the time to the verdict in seconds. */
 async function runService(guarantee: string, status: string, ...flags: string[]): Promise<number> {
   const service = ["--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail", "--guarantee", guarantee];
   const { result, seconds } = await harness(PROGRAMS, ["app", ...flags, ...service, "--", "node", "worker.mjs"]);
@@ -45,7 +45,7 @@ const compare = (status: string, virtualS: number, realS: number, atLeast: numbe
   goal: { atLeast },
 });
 
-/** How much sooner the fault `redeliver` alone has its verdict. */
+/** Measures how much faster `harness app` reaches a verdict when `redeliver` is the only fault. */
 export const redelivery: Benchmark = {
   name: "redeliver",
   method:

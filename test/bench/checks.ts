@@ -31,7 +31,7 @@ interface Times {
   cpuMs: number;
 }
 
-/** Reads and validates a history of a million events, checks it, and makes its result and report. Each run is a new process. */
+/** Times reading, validating and checking a history of a million events, and building its result and report. Each run is a new process. */
 export const checks: Benchmark = {
   name: "checks",
   method: `A history of ${EVENTS.toLocaleString("en")} events and 70,000 jobs. CPU time, medians of ${RUNS} runs`,
@@ -77,7 +77,7 @@ function figuresOf(runs: readonly Measured[]): Figure[] {
   ];
 }
 
-/** The time until the browser has painted the whole page once. Returns no figure if there is no browser. */
+/** Measures the time until the browser first paints the whole report. Returns no figure if no browser is installed. */
 async function openingOf(file: string): Promise<Figure[]> {
   if (chromiumPath === undefined) return [];
   const browser = await launchBrowser();

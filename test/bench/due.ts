@@ -5,7 +5,7 @@ import { sized } from "./size.ts";
 
 const PROGRAMS = resolve("test/fixtures/app/virtual");
 
-/** What the day between two ticks costs. */
+/** Measures the cost of simulating the day between two ticks of a scheduled job. */
 export const due: Benchmark = {
   name: "due",
   method:
@@ -25,7 +25,7 @@ async function compare(how: string, ...flags: string[]): Promise<Figure> {
   };
 }
 
-/** Resolves with the seconds until the verdict. */
+/** Tests a scheduled job in virtual time, and resolves with the time to the verdict in seconds. */
 async function runJob(cron: string, periodMs: number, flags: readonly string[]): Promise<number> {
   const { result, seconds } = await harness(PROGRAMS, [
     ...["app", "--virtual", "--due", cron, "--effect", "report sent", "--guarantee", "at-most-once", ...flags],

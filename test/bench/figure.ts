@@ -1,6 +1,6 @@
-/** One figure of a benchmark. Where it has a peer, both are measured in the same run. */
+/** One measurement of a benchmark. Its peer, if it has one, is a baseline that is measured in the same run. */
 export interface Figure {
-  /** What is measured, in words. */
+  /** A description of what is measured. */
   name: string;
   /** Value with its unit, such as `0.21 ms` or `23,100 /s`. */
   measured: string;
@@ -8,26 +8,26 @@ export interface Figure {
   peer?: string;
   /** measured / peer. For a speed-up, whose goal is `atLeast`, it is the ratio of the speeds. */
   ratio?: number;
-  /** Of the ratio. An absolute goal would say more about the machine than about the code. */
+  /** The goal for `ratio`. An absolute goal would say more about the machine than about the code. */
   goal?: { atMost: number } | { atLeast: number };
-  /** True: the figure is printed, but does not stand in docs/benchmarks.md. */
+  /** If true, the figure is printed but omitted from docs/benchmarks.md. */
   detail?: boolean;
-  /** True: the peer is an earlier build. docs/benchmarks.md has only current figures, so it omits this one. */
+  /** If true, the peer is an earlier build. docs/benchmarks.md lists only current figures, so it omits this figure. */
   isPeerEarlierBuild?: boolean;
 }
 
 export interface Benchmark {
   name: string;
-  /** What runs, and how often. One line, without the last full stop. */
+  /** Describes what runs and how often, in one line without a final full stop. */
   method: string;
-  /** True: it needs packages from the registry, so `--short` leaves it out. */
+  /** If true, the benchmark installs packages from the registry, so `--short` skips it. */
   installsPackages?: boolean;
-  /** Names a program that it needs and this machine lacks. It is then skipped. */
+  /** Returns the name of a required program that is not installed, in which case the benchmark is skipped. */
   findMissing?(): string | undefined;
   run(): Promise<Figure[]>;
 }
 
-/** The goal of a figure, and whether it is missed. */
+/** Describes a figure's goal, and whether the figure misses it. */
 export function describeGoal({ ratio = Number.NaN, goal }: Figure): string {
   if (!goal) return "";
   const [bound, isMet] =
@@ -35,7 +35,7 @@ export function describeGoal({ ratio = Number.NaN, goal }: Figure): string {
   return isMet ? bound : `${bound}, **missed**`;
 }
 
-/** Throws unless the benchmark has measured something. How large a figure is does not matter here. */
+/** Throws unless the benchmark produced numeric figures. Their values are not checked against the goals. */
 export function assertMeasured(figures: readonly Figure[]): void {
   if (figures.length === 0) throw new Error("It gave no figure.");
   const isNumber = (text: string) => /\d/.test(text) && !/NaN|Infinity|∞|undefined/.test(text);

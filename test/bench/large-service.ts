@@ -6,9 +6,9 @@ import { harness } from "./simulation.ts";
 
 const PACKAGE = "parse-server@8.6";
 const [FEW, MANY] = [2, 12];
-/** A project in which Parse Server is installed. Default: the benchmark installs it. */
+/** The path of a project that has Parse Server installed. If it is unset, the benchmark installs Parse Server. */
 const PROJECT = process.env.HOLDFAST_BENCH_PARSE;
-/** Another clone of Holdfast, which is built. */
+/** The path of a built clone of Holdfast to use as the baseline. */
 export const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 /** Parse Server starts as in examples/services/parse-server. */
@@ -18,7 +18,7 @@ const RECIPE = [
   "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL",
 ];
 
-/** What a schedule costs if the service is large. It reads /proc, so it needs Linux. */
+/** Measures the cost of a schedule for a large service. Requires Linux, because it reads /proc. */
 export const largeService: Benchmark = {
   name: "large service",
   method: `One request to Parse Server with two workers, in virtual time, on one core. A schedule is the difference in processor time between searches of ${FEW} and ${MANY} schedules, and memory is the total RSS of all processes of the longer one, with PostgreSQL. The peer is a new Node that only loads the package. HOLDFAST_BENCH_PARSE names a project that has it`,

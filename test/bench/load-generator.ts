@@ -14,7 +14,7 @@ import { sized } from "./size.ts";
 
 const JOBS = sized(50_000, 500);
 
-/** The highest rate of the load generator, and how well it keeps its schedule beside real workers. */
+/** Measures the load generator's maximum rate, and how accurately it keeps to its schedule while real workers run. */
 export const loadGenerator: Benchmark = {
   name: "load generator",
   method:

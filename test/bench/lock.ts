@@ -15,7 +15,7 @@ import { harness } from "./simulation.ts";
 import { sized } from "./size.ts";
 
 const WORKERS = 4;
-/** Cycles in flight for each worker. This is the default of the harness. redis-benchmark gets as many connections. */
+/** Concurrent lock cycles per worker, which is the harness's default. redis-benchmark gets the same number of connections. */
 const IN_FLIGHT = 16;
 const SATURATION_SECONDS = sized(5, 1);
 const LOAD_SECONDS = sized(6, 1);
@@ -23,7 +23,7 @@ const ROUNDS = sized(3, 1);
 const AS_WRITTEN = "./test/bench/programs/set-nx-as-written.mjs";
 const CALL = "token = acquire(name, ttlMs); release(name, token)";
 
-/** What the README's first command takes. */
+/** Measures the cost of the first command in the README. */
 export const mainJob: Benchmark = {
   name: "main job",
   method: "One run each of `harness lock --workers 4 --rate 1200`, and with `--workers 40`",
@@ -87,7 +87,7 @@ export const observerEffect: Benchmark = {
 
 const REDIS_PY = "./workloads/bridges/python/redis-py-lock.py";
 
-/** Whether the bridge to another language is in the latency of acquire. */
+/** Measures how much the bridge to another language adds to the acquire latency. */
 export const pythonLock: Benchmark = {
   name: "python lock",
   method:
@@ -115,7 +115,7 @@ export const pythonLock: Benchmark = {
   },
 };
 
-/** What the extra trials of a lock in another language cost. */
+/** Measures the cost of the extra trials that run for a lock written in another language. */
 export const pythonVerdict: Benchmark = {
   name: "python verdict",
   method: "Wall time of the default `harness lock` run with redis-py's Lock",
@@ -137,7 +137,7 @@ function barePythonP50Ms(python: string): Promise<number> {
   });
 }
 
-/** Cycles of acquire and release in a second, compared with redis-benchmark with the same two commands and as many connections. */
+/** Compares acquire-release cycles per second with redis-benchmark, using the same two commands and number of connections. */
 export const saturation: Benchmark = {
   name: "saturation",
   method:
@@ -148,7 +148,7 @@ export const saturation: Benchmark = {
     const bare: number[] = [];
     const called: number[] = [];
     for (let round = 0; round < ROUNDS; round += 1) {
-      // The two locks take turns in going first.
+      // The order of the two locks alternates between rounds.
       const locks = round % 2 === 0 ? ["set-nx", AS_WRITTEN] : [AS_WRITTEN, "set-nx"];
       const load = ["--rate", "max", "--duration", `${SATURATION_SECONDS}s`];
       const { arms } = await harnessLock([...load, "--lock", locks.join(), "--call", CALL]);
@@ -186,7 +186,7 @@ export const saturation: Benchmark = {
   },
 };
 
-/** Whether the latency benchmark measures the lock, and not Holdfast. */
+/** Checks that the reported acquire latency is that of the lock, and not Holdfast's overhead. */
 export const acquireTail: Benchmark = {
   name: "acquire latency",
   method:
@@ -241,7 +241,7 @@ export async function harnessLock(args: string[]): Promise<LockResult> {
     ];
     const command = ["dist/harness/cli/bin.js", "lock", ...common, ...args];
     const { stdout, stderr, exitCode } = await execa(process.execPath, command, { reject: false });
-    // On a busy machine the verdict may be UNKNOWN (2), and the run still has its figures.
+    // On a busy machine the verdict may be UNKNOWN (exit code 2), but the result still contains the measurements.
     if (exitCode !== 0 && exitCode !== 2) throw new Error(`harness lock ended with ${exitCode}: ${stderr}`);
     return lockResultSchema.parse(JSON.parse(stdout));
   } finally {
@@ -259,14 +259,14 @@ interface BareLoad {
   perSecond: number;
   seconds: number;
   holdMs: number;
-  /** True: workers ask for their next job before they acquire. */
+  /** If true, workers request their next job before they acquire the lock. */
   asksFirst?: boolean;
 }
 
 function bareP50Ns({ perSecond, seconds, holdMs, asksFirst = false }: BareLoad): Promise<number> {
   return withRedis(({ port }) =>
     withRedis(async ({ port: effectsPort }) => {
-      // Linux divides the processor between sessions first. Each process of a run has its own session, so these get one too.
+      // Linux shares CPU time between sessions first. Each process of a harness run has its own session, so the bare loop's do too.
       const start = (...args: (string | number)[]) =>
         execa(process.execPath, ["test/bench/programs/bare-loop.mjs", ...args.map(String)], { detached: true });
       const producer = start("producer", port, perSecond, seconds, WORKERS);

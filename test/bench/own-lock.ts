@@ -16,7 +16,7 @@ async function measureSearchMs(lock: string[], clone?: string): Promise<number> 
 
 const format = (ms: number) => `${(ms / 1e3).toFixed(1)} s`;
 
-/** What it costs to load a user's lock anew for each simulated process. */
+/** Measures the cost of reloading a user's lock module for each simulated process. */
 export const ownLock: Benchmark = {
   name: "own lock",
   method: `Processor time of a search of ${SCHEDULES} schedules, including startup`,

@@ -1,6 +1,6 @@
 import type { Benchmark, Figure } from "./figure.ts";
 
-/** What the page says of one benchmark. */
+/** One benchmark's entry in docs/benchmarks.md. */
 interface Entry {
   rows: string[];
   method: string;
@@ -25,7 +25,10 @@ npx harness bench clock measure
 
 const tableHead = "| benchmark | figure | peer | cost |\n| --- | --- | --- | --- |";
 
-/** The page with the new figures of one benchmark. The others stay if they come from the same machine. `names` gives their order. */
+/**
+ * Returns the page with one benchmark's figures updated. Other entries are kept only if they were measured on the same machine. `names`
+ * gives the order of the entries.
+ */
 export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
   const machine = `Machine: ${result.machine}.`;
   const known = entriesOf(old.includes(machine) ? old : "");
@@ -56,7 +59,7 @@ function entriesOf(page: string): Map<string, Entry> {
   return entries;
 }
 
-/** Only the first row names the benchmark. */
+/** Formats a benchmark's figures as table rows. Only the first row shows the benchmark's name. */
 export function rowsOf(benchmark: string, figures: readonly Figure[]): string[] {
   return figures.map(({ name, measured, peer, ratio }, index) => {
     const cells = [index === 0 ? benchmark : "", `${name}: ${measured}`, peer, ratio?.toFixed(ratio < 10 ? 2 : 0)];

@@ -18,7 +18,7 @@ import { sized } from "./size.ts";
 const ROUNDS = sized(5, 1);
 const STEPS = sized(100, 5);
 
-/** What PostgreSQL adds to a schedule. It reads /proc, so it needs Linux. */
+/** Measures how much CPU time PostgreSQL adds to a schedule. Requires Linux, because it reads /proc. */
 export const postgres: Benchmark = {
   name: "PostgreSQL",
   method: `Processor time of Node and the server, in ${ROUNDS} rounds of ${STEPS} after one to warm up. The schedules are those of a search of cache-and-row, and of cache-aside, whose database is an HTTP stub. Before each reset, three tables are written. All other tables refer to one of them, and each has a sequence`,
@@ -45,7 +45,7 @@ interface Bench {
   ends: (() => unknown)[];
 }
 
-/** Takes one step, and gives its processor time, ms. */
+/** Runs one step, and resolves with its CPU time in ms. */
 type Step = () => Promise<number>;
 
 async function compare(name: string, peer: string, steps: Step[], atMost: number): Promise<Figure> {
@@ -72,7 +72,7 @@ async function startServer({ supervisor, ends }: Bench, schema: string) {
   return { folder, readCpuMs: () => readFamilyCpuMs(pid) };
 }
 
-/** Of a process and its children, also those that have ended. Only these count in ticks of 10 ms. */
+/** Returns the CPU time of a process and its children. The time of children that have exited has a resolution of only 10 ms. */
 function readFamilyCpuMs(pid: number): number {
   const read = (of: number | string, file: string) => {
     try {
@@ -108,7 +108,7 @@ async function prepareSearch(bench: Bench, name: string): Promise<Step> {
     strategy.learn(schedule, commands);
     const beforeMs = serverMs;
     serverMs = server?.readCpuMs() ?? 0;
-    // The run counts only backends, and not the processes that start them or write checkpoints.
+    // `serverCpuMs` covers only backends, so it is replaced by the whole server's time, which includes the postmaster and checkpointer.
     return cpuMs - serverCpuMs + serverMs - beforeMs;
   };
 }

@@ -11,7 +11,7 @@ const WARM_UP_MS = sized(2_000, 50);
 const MEASURED_MS = sized(4_000, 300);
 const CONNECTIONS = 8;
 
-/** How exact the delays of the proxy are, by its own records, and by the round trips of a client with and without a delay. */
+/** Measures the accuracy of the proxy's delays, both from its own records and from a client's round trips with and without a delay. */
 export const proxyAccuracy: Benchmark = {
   name: "proxy delays",
   method: `PING at random times over ${CONNECTIONS} connections, medians of ${RUNS} warm runs of ${MEASURED_MS / 1000} s. The error is the added round trip as the client sees it, minus the wanted delay`,
@@ -81,7 +81,7 @@ async function repeated(run: () => Promise<RoundTrips>): Promise<RoundTrips> {
   return { p50Ms: median(runs.map(({ p50Ms }) => p50Ms)), p99Ms: median(runs.map(({ p99Ms }) => p99Ms)) };
 }
 
-/** Sends PINGs at random times, on one connection after the other, and returns the round trips. */
+/** Sends PINGs at random times, round-robin over the connections, and returns the round-trip times. */
 async function load(port: number, perSecond: number): Promise<RoundTrips> {
   const times: number[] = [];
   const start = performance.now();
@@ -100,7 +100,7 @@ async function load(port: number, perSecond: number): Promise<RoundTrips> {
 
 const napCell = new Int32Array(new SharedArrayBuffer(4));
 
-/** One turn of the event loop. It waits in the same way as the proxy, so that it sees replies within about 30 µs. */
+/** Yields to the event loop once. It waits in the same way as the proxy, so that replies are noticed within about 30 µs. */
 async function turn(leftMs: number): Promise<void> {
   if (leftMs > 3) await new Promise((resolve) => setTimeout(resolve, 1));
   else {

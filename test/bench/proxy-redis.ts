@@ -8,7 +8,7 @@ import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
 
-/** The child processes of a benchmark, among them a Redis server. All end with the benchmark. */
+/** Manages a benchmark's child processes, including a Redis server. They are all stopped when the benchmark ends. */
 export class BenchServers {
   private readonly children: ChildProcess[] = [];
   private readonly folder = mkdtempSync(join(tmpdir(), "holdfast-bench-"));

@@ -8,7 +8,7 @@ import { harness } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs");
 
-/** How long the default run of a queue worker takes, against the built clone in HOLDFAST_BENCH_BASE. */
+/** Compares the duration of a default run on a queue worker with that of the built clone in HOLDFAST_BENCH_BASE. */
 export const realRun: Benchmark = {
   name: "real run",
   method:

@@ -6,7 +6,7 @@ import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 
-/** A supervisor ends all processes with the name of its run. So each server here gets another name. */
+/** Gives each server its own run ID, because a supervisor kills every process that has its run ID. */
 let servers = 0;
 
 /** Starts a Redis server in the same way as a run does, calls `use` with it, and stops it. */
@@ -23,7 +23,7 @@ export async function withRedis<Value>(
     try {
       return await use(server, redis, supervisor);
     } finally {
-      // If the server were only killed, its client would try to connect for ever.
+      // Stop the server cleanly: if it were only killed, its client would keep trying to reconnect.
       await server.stop();
     }
   } finally {

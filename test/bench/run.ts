@@ -1,8 +1,8 @@
-// npm run bench [-- NAME...] [--write | --short]: runs all benchmarks, or those whose names begin with one of the given words. Prints each
-// figure beside its peer and its goal. The ratios are what counts, because absolute figures depend on the machine.
-// --write writes the figures to docs/benchmarks.md after each benchmark. So no figure is lost if a later benchmark fails.
-// Some benchmarks also compare with an earlier build, if HOLDFAST_BENCH_BASE names its built clone.
-// --short only shows that each benchmark gives its figures.
+// npm run bench [-- NAME...] [--write | --short]: runs all benchmarks, or those whose names start with one of the given words. Prints each
+// figure with its peer (a baseline) and its goal. Only the ratios matter, because absolute figures depend on the machine.
+// --write updates docs/benchmarks.md after each benchmark, so that no figure is lost if a later benchmark fails.
+// --short is a smoke test, which checks only that each benchmark produces its figures.
+// Some benchmarks also compare with an earlier build, if HOLDFAST_BENCH_BASE is the path of its built clone.
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import { assertMeasured, type Benchmark, describeGoal } from "./figure.ts";
@@ -11,7 +11,7 @@ import { benchmarks } from "./registry.ts";
 import { isShort } from "./size.ts";
 
 const PAGE = "docs/benchmarks.md";
-/** The benchmarks that help a user decide something, in the order of the page. */
+/** The benchmarks that are useful to users, in the order in which docs/benchmarks.md lists them. */
 const ON_PAGE = ["main job", "acquire latency", "saturation", "own lock", "converge: defineReplicas", "start-up"];
 
 const names = benchmarks.map(({ name }) => name);

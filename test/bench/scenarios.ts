@@ -7,7 +7,7 @@ import { sized } from "./size.ts";
 const ROWS = [100, sized(100_000, 1_000)];
 const ACTIONS = sized(20, 2);
 
-/** A copy of the fixture, below the clone, so that it finds the clone's packages. */
+/** Copies the fixture to a folder inside the repository, so that it can resolve the repository's packages. */
 function makeProject(files: Record<string, string>): string {
   const folder = resolve("harness-results/bench/scenario");
   mkdirSync(folder, { recursive: true });
@@ -16,7 +16,7 @@ function makeProject(files: Record<string, string>): string {
   return folder;
 }
 
-/** Only the last action has a race, unless the service is fixed. */
+/** A scenario in which only the last action has a race condition, and only if the service is not fixed. */
 const MANY_ACTIONS = `const post = (path) => ({ client }) => client()(path, { method: "POST" });
 const sound = Array.from({ length: ${ACTIONS - 1} }, (_, index) => ["sound" + index, post("/graphql")]);
 export default { actions: { ...Object.fromEntries(sound), racy: post("/add") } };`;
@@ -79,7 +79,7 @@ export const compare = (
   goal: { atMost },
 });
 
-/** Times the same requests to a process that is not recorded, and through the proxy. */
+/** A test program that times the same requests twice: directly to an unrecorded process, and through the recording proxy. */
 const TIMED_TESTS = `import { writeFileSync } from "node:fs";
 async function time(url) {
   const startMs = performance.now();

@@ -12,12 +12,12 @@ import { bundleProgram } from "../bundle.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { sized } from "./size.ts";
 
-/** A warm figure is that of `MEASURED` schedules after `WARM` others. */
+/** A steady-state figure is measured over `MEASURED` schedules, after a warm-up of `WARM` schedules. */
 export const [WARM, MEASURED] = sized([800, 1_200], [10, 20]);
 const JOBS = sized(100_000, 300);
 const BULLMQ_HOURS = sized(72, 25);
 
-/** How fast locks are in virtual time. */
+/** Measures the speed of lock tests in virtual time. */
 export const simulation: Benchmark = {
   name: "virtual time",
   method:
@@ -25,7 +25,7 @@ export const simulation: Benchmark = {
   run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 
-/** The processor time of one unit of a workload of `programs/virtual-time.ts`, with the flags of a process that simulates. */
+/** Returns the CPU time per unit of a workload in `programs/virtual-time.ts`, run with the Node flags of a simulation process. */
 async function bareMs(workload: string, ...counts: number[]): Promise<number> {
   return Number((await execa(process.execPath, await bareArguments(workload, counts))).stdout);
 }
@@ -35,14 +35,14 @@ async function bareArguments(workload: string, counts: number[]): Promise<string
   return [...SHORT_RUN_V8_FLAGS, program, workload, ...counts.map(String)];
 }
 
-/** The speed of a shared machine changes twofold within a minute. So the peer runs again and again for as long as `measure` does. */
+/** Runs the peer workload in a loop for as long as `measure` runs, because a shared machine's speed can vary twofold within a minute. */
 async function besidePeer<Value>(
   measure: () => Promise<Value>,
   workload: string,
   ...counts: number[]
 ): Promise<[Value, number]> {
   const bare = [process.execPath, ...(await bareArguments(workload, counts))];
-  // In a shell, its time is not counted as ours.
+  // The peer runs under a shell, so that its CPU time is not counted among this process's children.
   const peer = execa("sh", ["-c", 'while "$@"; do :; done', "sh", ...bare], { reject: false, lines: true });
   const hasFigure = Promise.race([once(peer.stdout, "data"), peer]);
   const [value] = await Promise.all([measure(), hasFigure]).finally(() => peer.kill());
@@ -51,7 +51,7 @@ async function besidePeer<Value>(
   return [value, sum(stdout, Number) / stdout.length];
 }
 
-/** @param schedules how many `measure` counts. V8 still gains after `WARM`, so the peer counts as many */
+/** @param schedules the number that `measure` times. V8 keeps optimising after the warm-up, so the peer must time the same number */
 export async function againstBareSchedule(
   name: string,
   measure: () => Promise<number>,
@@ -73,7 +73,7 @@ export async function lockSearch(): Promise<Figure> {
 export async function longRun(): Promise<Figure[]> {
   const load = ["--rate", "1200", "--duration", `${JOBS / 20}s`];
   const run = () => passing("lock", "--virtual", "--lock", "set-nx", "--no-control", ...load);
-  // The peer takes a core, so only a run without it shows how many are used.
+  // The peer occupies a core, so core usage is measured in a separate run without it.
   const { cpuMs, seconds, memoryMb } = await run();
   const [beside, peerMs] = await besidePeer(run, "jobs", JOBS / 2);
   const [jobMs, cores] = [beside.cpuMs / JOBS, cpuMs / 1e3 / seconds];
@@ -103,21 +103,24 @@ export async function longRun(): Promise<Figure[]> {
   ];
 }
 
-/** One worker with its default options, a job that is delayed by a day, and a job that is repeated each hour. */
+/** Simulates one BullMQ worker with default options, a job that is delayed by a day, and a job that repeats every hour. */
 async function idleBullmq(): Promise<Figure> {
   const value = (BULLMQ_HOURS * (await bareMs("bullmq", BULLMQ_HOURS))) / 1e3;
   const measured = `${value.toFixed(1)} s`;
   return { name: `${BULLMQ_HOURS} hours of BullMQ`, measured };
 }
 
-/** A run that fails ends early. Without a baseline, a run that finds nothing is unknown. */
+/**
+ * Runs a command that must not fail, because a failure ends the run early. UNKNOWN is accepted: it is the verdict of a run that has no
+ * baseline and finds nothing.
+ */
 async function passing(...args: string[]) {
   const run = await harness(".", args);
   notStrictEqual(run.result.status, "failed");
   return run;
 }
 
-/** Runs a command with seed 1. Processor time and memory include its child processes. One that reaches `limitS` has no result. */
+/** Runs a harness command with seed 1. CPU time and memory include its child processes. A run that exceeds `limitS` has no result. */
 export async function harness(cwd: string, [command, ...args]: string[], limitS = 0, clone = ".") {
   const out = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
   const options = ["--seed", "1", "--json", "--out", out];
@@ -145,7 +148,7 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
   clearInterval(sampling);
   await rm(out, { recursive: true, force: true });
   if (stdout === "" && !timedOut) throw new Error(stderr);
-  // The system does not count a child that the command has killed and not waited for.
+  // The kernel's total omits a child that the command killed without waiting for it, so the sampled times serve as a lower bound.
   const cpuMs = Math.max(
     childrenMs() - beforeMs,
     sum([...seenMs.values()], (ms) => ms),
@@ -163,7 +166,7 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
 
 const readResidentMb = (stat: number[]): number => (stat[24]! * 4_096) / 1e6;
 
-/** PSS divides shared pages among their processes. A sum of RSS counts Node's executable once for each process. */
+/** Reads the PSS, which divides shared pages among their processes. A sum of RSS would count Node's executable once per process. */
 function readPssMb(stat: number[]): number {
   const text = tryOr(() => readFileSync(`/proc/${stat[1]}/smaps_rollup`, "utf8"), "");
   return (Number(/^Pss: +(\d+)/m.exec(text)?.[1] ?? 0) * 1_024) / 1e6;
@@ -177,7 +180,7 @@ function isHoldfast(stat: number[]): boolean {
   }
 }
 
-/** The fields of /proc/PID/stat by their numbers in proc(5). None: the process has ended. */
+/** Returns the fields of /proc/PID/stat, indexed by their numbers in proc(5), or an empty array if the process has exited. */
 function statOf(pid: string): number[] {
   try {
     const fields = readFileSync(`/proc/${pid}/stat`, "utf8").replace(/ \(.*\)/s, " name");
@@ -187,13 +190,13 @@ function statOf(pid: string): number[] {
   }
 }
 
-/** Processor time of all child processes that have ended, which Node does not tell. */
+/** Returns the CPU time of all child processes that have exited. Node has no API for this. */
 function childrenMs(): number {
   const stat = statOf("self");
   return (stat[16]! + stat[17]!) * 10;
 }
 
-/** The fields of a process and of its descendants. */
+/** Returns the /proc/PID/stat fields of a process and of each of its descendants. */
 function treeOf(pid: number): number[][] {
   const all = readdirSync("/proc").flatMap((name) => (/^\d+$/.test(name) ? [statOf(name)] : []));
   const tree = all.filter((stat) => stat[1] === pid);

@@ -11,7 +11,7 @@ const SEARCHED = sized(8_000, 40);
 const SMALL_SCHEDULES = sized(6_000, 20);
 const TIMES_AS_FAST = 25;
 
-/** How fast `harness explore FILE` is. */
+/** Measures the speed of `harness explore FILE`. */
 export const simulations: Benchmark = {
   name: "simulations",
   method:
@@ -61,7 +61,7 @@ export async function twoCores(): Promise<Figure> {
 export async function firstFinding(): Promise<Figure> {
   const virtual = await harness(PROGRAMS, ["explore", "mail.sim.mjs"]);
   const service = ["--effect", "sent (\\S+)", "--start", "node enqueue.mjs", "--", "node", "worker.mjs"];
-  // It takes minutes, so it is ended when the goal is met.
+  // The run on real processes takes minutes, so it is stopped once it has run long enough to show that the goal is met.
   const real = await harness(PROGRAMS, ["app", ...service], sized((TIMES_AS_FAST + 1) * virtual.seconds, 1));
   if (virtual.result.status !== "failed" || (real.result && real.result.status !== "failed"))
     throw new Error("The mail that is sent twice was not found");

@@ -4,7 +4,7 @@ import { sized } from "./size.ts";
 
 const RUNS = sized(15, 1);
 
-/** How long the command takes to start, compared with Node itself. */
+/** Compares the start-up time of `harness` with that of Node itself. */
 export const startup: Benchmark = {
   name: "start-up",
   method: `Medians of ${RUNS} runs. The peer is \`node -e 0\``,

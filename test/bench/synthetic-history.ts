@@ -1,12 +1,12 @@
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import type { LockPlan } from "../../harness/contracts/lock-plan.ts";
 
-/** How many events one job has that runs without trouble. */
+/** The number of events that a job produces when nothing goes wrong. */
 const EVENTS_PER_JOB = 14;
 const WORKERS = 4;
 const ARMS = ["none", "set-nx"] as const;
 
-/** A plan that fits the synthetic history. */
+/** Returns a plan that matches the synthetic history. */
 export function syntheticPlan({ rounds = 5 }: { rounds?: number } = {}): LockPlan {
   const arm = (name: string, role: "control" | "lock") => ({
     name,
@@ -53,7 +53,7 @@ export function syntheticPlan({ rounds = 5 }: { rounds?: number } = {}): LockPla
 }
 
 /**
- * About `events` events of a run, in batches, in the order of time. In the control, one job in fifty is executed twice.
+ * Generates about `events` events of a run, in chronological batches. In the control arm, one job in fifty is executed twice.
  */
 export function* syntheticHistory(events: number, plan: LockPlan): Generator<HistoryEvent[]> {
   const segments = plan.rounds.length * ARMS.length;

@@ -18,7 +18,7 @@ const KINDS = [
   ["simulated", 1],
 ] as const;
 
-/** How long a test waits for its Redis. */
+/** Measures how long a test waits for `testRedis` to start a server. */
 export const testRedisReady: Benchmark = {
   name: "testRedis",
   method: `Time until PING is answered, medians of ${RUNS} starts. The first call in a process also starts a helper process (${FIRST_RUNS} starts)`,

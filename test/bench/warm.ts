@@ -110,7 +110,7 @@ export const recordingGitea: Benchmark = {
     const tests = `node gitea.tests.mjs '${file}'`;
     await withPlainGitea(gitea, (url) => execa(tests, { shell: true, cwd: PROGRAMS, env: { BASE_URL: url } }));
     const ownS = Number(readFileSync(file, "utf8"));
-    // The search ends before a finding could make the tests run again.
+    // The short `--time` ends the search before a finding could cause the tests to run again.
     const flags = ["--workers", "1", "--postgres", "empty", "--time", "1s", "--tests", tests];
     const { result } = await harness(PROGRAMS, ["app", ...flags, "--", `sh gitea.sh ${gitea}`]);
     if (!result.routes) throw new Error(`The tests were not recorded: ${JSON.stringify(result)}`);

@@ -26,7 +26,7 @@ async function measureStuckCronLock(): Promise<Figure> {
   ];
   const own = await harness(cwd, args);
   match(own.result.statusReason, /TTL/);
-  // The base mostly waits, so it is stopped once the goal is certain. The ratio is then an upper bound.
+  // The baseline build mostly waits, so it is stopped once the goal is certain to be met. The ratio is then an upper bound.
   const base = await harness(cwd, args, Math.ceil(own.seconds / atMost), BASE);
   const peer = base.result ? "base" : "base, stopped without a verdict";
   return {
@@ -44,7 +44,7 @@ export const crashVerdicts: Benchmark = {
   async run() {
     const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];
     const mails = ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}"];
-    // A loss has a looser goal, because its verdict must wait for an hourly sweeper.
+    // The goal for a lost job is looser, because the verdict must wait for an hourly sweeper.
     const cases = [
       [
         "a lost job",

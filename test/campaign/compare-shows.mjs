@@ -1,13 +1,13 @@
-// What `harness compare` says of runs of which the answer is known, with real locks and a real Redis:
-//   node test/campaign/compare-shows.mjs [NAME...]     all, or those whose names begin so; exit code 1 if one says otherwise
-// Each prints its command, its exit code and what it concluded. All of it takes some minutes.
+// Checks the verdicts of `harness compare` on runs whose correct verdict is known, with real locks and a real Redis:
+//   node test/campaign/compare-shows.mjs [NAME...]     runs all cases, or those that start with NAME; exits with 1 on a wrong verdict
+// Each case prints its command, exit code and conclusion. The full set takes several minutes.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 const bin = resolve("dist/harness/cli/bin.js");
-// Kept between calls, so that the shows can be made in pieces.
+// Runs are cached between invocations, so that the cases can be run a few at a time.
 const kept = join(tmpdir(), "holdfast-compare-shows");
 mkdirSync(kept, { recursive: true });
 const load = "lock --rate 20000 --faults none --job-time constant(1ms) --workers 2".split(" ");
@@ -15,7 +15,7 @@ const stored = ["--no-control", "--rounds", "10", "--duration", "6s", "--seed", 
 const slower = resolve("test/fixtures/locks/three-ms-slower.ts");
 const broken = resolve("test/fixtures/locks/grants-always.ts");
 const mistaken = resolve("test/fixtures/converge/mistaken-document.ts");
-// Few keys, so that jobs meet: there a lock that grants always is seen to.
+// Few keys, so that jobs contend for them. Contention exposes a lock that grants every request.
 const meeting =
   "lock --rate 3000 --faults none --job-time constant(20ms) --workers 2 --keys 4 --no-control --rounds 1 --duration 1s --seed 5";
 const converge = "converge --threads 1 --schedules 3000 --seed 5".split(" ");
@@ -120,7 +120,7 @@ function matrix(...locks) {
   return ["matrix", ...locks.flatMap((lock) => ["--lock", lock]), "--scenario", "slow-job", "--seed", "5"];
 }
 
-/** The folder of a run, made once. */
+/** Returns the folder of the named run. The run is executed only if it is not already cached. */
 function run(name, args) {
   const out = join(kept, name.replaceAll(/[ ,]+/g, "-"));
   const made = () =>

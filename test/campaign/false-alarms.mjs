@@ -1,7 +1,7 @@
-// A/A on a real machine: a configuration against itself, in turns, many times over. Counts the comparisons in which any
-// metric came out significant and beyond its threshold though nothing had changed, before and after the second batch.
+// An A/A test on a real machine: repeatedly compares a configuration with itself, in interleaved runs. Counts the false alarms, in which a
+// metric changed significantly and exceeded its threshold, both before and after the confirming second batch.
 //   node test/campaign/false-alarms.mjs [--times 10] [--pairs 11] [--round 600ms] [--log aa.ndjson]
-// With --log it appends a line for each comparison, so that the campaign can be run in pieces; the totals are of all lines.
+// --log appends a line per comparison, so that the campaign can be split over several invocations. The totals cover the whole log.
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,7 +29,7 @@ try {
     if (run.stdout.length === 0) throw new Error(`no result: ${run.stderr}`);
     const { verdict, confirmed, rounds, metrics, durationMs } = JSON.parse(run.stdout);
     const gated = metrics.filter((metric) => metric.gated);
-    // A regression that the second batch took back keeps its note.
+    // A regression that the second batch did not confirm can still be recognised by its note.
     const first = gated.filter(
       ({ verdict: one, note }) => one === "regressed" || note?.includes("regressed in one batch"),
     );

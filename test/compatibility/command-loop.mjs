@@ -1,4 +1,4 @@
-// Runs the built command again and again in one process, because loading it takes longer than most commands do.
+// Runs the built CLI repeatedly in one process, because loading it takes longer than running most commands.
 import { pathToFileURL } from "node:url";
 
 const [node, , entry] = process.argv;

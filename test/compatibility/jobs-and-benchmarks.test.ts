@@ -37,7 +37,7 @@ test.each(withRedelivery)(
   },
 );
 
-// stored.test.ts opens this result, as it does every result of `harness app`.
+// stored.test.ts checks that this result can be opened, as it does for every stored result of `harness app`.
 test.each(withCrashSteps)(
   "harness check reproduces the crash test outcomes stored by release $release",
   async ({ cwd }) => {

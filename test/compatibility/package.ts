@@ -6,45 +6,45 @@ import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 
-/** These tests know a package only as its users do: by what its package.json names. */
+/** The compatibility tests access a package only as its users do: through the entry points in its package.json. */
 
 export const thisPackage = fileURLToPath(new URL("../..", import.meta.url));
 
-/** Has the stored files of each release, in an archive that is named by its commit. */
+/** The folder that holds each release's stored files, in an archive named after the release's commit. */
 export const RELEASES = fileURLToPath(new URL("releases", import.meta.url));
 
-/** All names that any release has had. */
+/** The file that lists every public name that any release has had. */
 export const SURFACE = join(RELEASES, "surface.txt");
 
-/** In the files of a release: has a run folder for each counterexample of a simulation. */
+/** The folder in a release archive that holds a run folder for each counterexample of a simulation. */
 export const SIMULATED = "simulated";
 
-/** In the files of a release: has a run folder for each counterexample that was found on warm processes. */
+/** The folder in a release archive that holds a run folder for each counterexample found with reused processes. */
 export const WARM = "warm";
 
-/** In the files of a release: has a run folder for each failing application of `defineReplicas`. */
+/** The folder in a release archive that holds a run folder for each failing `defineReplicas` application. */
 export const REPLICAS = "replicas";
 
-/** In the files of a release: the run folders of a job that is delivered twice, of a crash at each step, and of a lock's benchmarks. */
+/** The run folders in a release archive for a redelivered job, a crash at each step, and a lock's benchmarks. */
 export const REDELIVERY = "redelivery";
 export const CRASH_STEPS = "app-crash-steps";
 export const LOCK_BENCHMARKS = "lock-benchmarks";
 
-/** In the files of a release: what `harness accept` wrote, and the arguments of the run that it accepts. */
+/** The files in a release archive that hold the output of `harness accept`, and the arguments of the accepted run. */
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";
 
 /** In the files of a release: a run folder for each subject whose findings were accepted by their cause. */
 export const KNOWN_CAUSES = "known-causes";
 
-/** The runs whose report.html is also stored alone, in `pages`. */
+/** The runs whose report.html is also stored separately, in the `pages` folder. */
 export const PAGES = ["lock-virtual", "sweep"];
 
 export const manifestOf = (root: string) => JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 export const commandOf = (root: string): string => join(root, manifestOf(root).bin.harness);
 
-/** Makes `project` a project that has the package at `root` installed. */
+/** Installs the package at `root` into `project` as a link. */
 export function linkPackage(root: string, project: string): void {
   mkdirSync(join(project, "node_modules"), { recursive: true });
   writeFileSync(join(project, "package.json"), '{ "type": "module" }\n');
@@ -57,7 +57,7 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
   name.endsWith(".tar.gz") ? basename(name, ".tar.gz") : [],
 );
 
-/** A new project with the files of a release, and today's package installed. The caller removes it. */
+/** Creates a temporary project with a release's stored files and the current package installed. The caller must remove it. */
 export async function unpack(release: string): Promise<string> {
   const project = mkdtempSync(join(tmpdir(), `holdfast-${release}-`));
   await execa("tar", ["-xzf", join(RELEASES, `${release}.tar.gz`)], { cwd: project });
@@ -71,9 +71,9 @@ export interface Ended {
   exitCode: number;
 }
 
-/** The command of a package, for one call after the other in the folder `cwd`. */
+/** Starts a process that runs a package's CLI in the folder `cwd`. Calls to it must be sequential. */
 export function openCommand(root: string, cwd: string) {
-  // The place by which `harness compare --run` knows a build of any version.
+  // `harness compare --run` uses this path to recognise a build of any version.
   const entry = join(root, "dist/harness/cli/bin.js");
   const child = fork(fileURLToPath(new URL("command-loop.mjs", import.meta.url)), [entry], { cwd, execArgv: [] });
   const closed = once(child, "exit");
@@ -90,12 +90,12 @@ export function openCommand(root: string, cwd: string) {
   };
 }
 
-/** Runs test files of a project with vitest. For each file: why each of its tests failed, or undefined if it passed. */
+/** Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test that passed. */
 export async function failuresOfTests(cwd: string, files: readonly string[]) {
   const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
   const config = fileURLToPath(new URL("linked-package.config.mjs", import.meta.url));
   const options = ["--maxWorkers", "1", "--no-isolate", "--reporter", "json", "--outputFile", "tests.json"];
-  // The oldest emitted tests name no timeout, and vitest's 5 s must not decide them on a busy machine.
+  // The oldest emitted tests set no timeout, and vitest's default of 5 s could fail them on a busy machine.
   await execa("node", [vitest, "run", "--config", config, "--testTimeout", "120000", ...options, ...files], {
     cwd,
     reject: false,
@@ -111,11 +111,11 @@ export async function failuresOfTests(cwd: string, files: readonly string[]) {
   );
 }
 
-/** The finding of a scenario is the rows that differ. The sentences around them may change between releases. */
+/** Extracts the differing rows, which identify a scenario's finding. The surrounding text may change between releases. */
 export const differingRows = (message: string): string | undefined =>
   message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ");
 
-/** Unpacks each release that has stored `folder`. The caller removes the projects. */
+/** Unpacks each release whose archive contains `folder`. The caller must remove the projects. */
 export async function unpackThoseWith(folder: string): Promise<{ release: string; cwd: string }[]> {
   const projects = [];
   for (const release of releases) {

@@ -22,7 +22,7 @@ const sweep = ["lock", "--virtual", "--sweep", "workers=1,2", "--rate", "20/s", 
 const benchmarks = ["lock", "--workers", "2", "--duration", "4s", "--rounds", "1", "--seed", "7"];
 const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
-/** For each stored folder, the command that makes it. A release that lacks the command has no such folder. */
+/** Maps each stored folder to the command that creates it. A release without that command has no such folder. */
 const runs: Readonly<Record<string, readonly string[]>> = {
   lock: ["lock", ...shortLoad, ...slowJobs, "--faults", "redis-pause(at=300ms, for=200ms)"],
   "lock-virtual": ["lock", "--virtual", "--workers", "4", "--rate", "1200", "--rounds", "1", "--seed", "7"],
@@ -60,11 +60,11 @@ const timedFaultRuns: typeof runs = {
   ],
 };
 
-/** The command of a release, in the folder that becomes its archive. */
+/** Runs a release's CLI in the folder that becomes the release's archive. */
 export interface Recorder {
   work: string;
   harness(args: readonly string[]): Promise<{ stdout: string }>;
-  /** Runs a command, and keeps the folder of its run under this name. Resolves to the exit code. */
+  /** Runs a command, and stores its run folder under `name`. Resolves with the exit code. */
   store(name: string, args: readonly string[]): Promise<number>;
   /** Stores a run that must fail. */
   find(name: string, args: readonly string[]): Promise<void>;
@@ -88,7 +88,10 @@ export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unkn
   },
 };
 
-/** Lets a built release store a small run of each command and the given parts, and packs the files, without the names of the machine. */
+/**
+ * Records a small run of each command, plus the given parts, with a built release. Removes machine-specific names from the files, and packs
+ * them into an archive.
+ */
 export async function recordFiles(
   root: string,
   surface: readonly string[],
@@ -120,7 +123,7 @@ export async function recordFiles(
     for (const name of ["harness-results", "node_modules", "package.json"])
       rmSync(join(work, name), { recursive: true });
     anonymise(work, root);
-    // A page has its result in a compressed form, so it is made of the anonymous one.
+    // An HTML report embeds its result in compressed form, so it must be generated after the result is anonymised.
     for (const name of PAGES.filter(() => surface.includes("flag lock --sweep"))) {
       await harness(["report", name, "--reporter", "html"]);
       cpSync(join(work, name, "report.html"), join(work, "pages", name, "report.html"));

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { REPLICAS, thisPackage } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
-/** For each way to sync, an application of `defineReplicas` with a mistake, and the number of schedules that shows it. */
+/** For each sync method, a `defineReplicas` application with a bug, and the number of schedules needed to find the bug. */
 const applications: Readonly<Record<string, readonly [application: string, schedules: string]>> = {
   server: ["notes.mjs(bug=clears)", "60"],
   restart: ["notes.mjs(bug=forgets)", "200"],

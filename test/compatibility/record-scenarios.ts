@@ -26,7 +26,7 @@ export async function recordScenarios({ work, harness, store, find }: Recorder):
   writeFileSync(join(work, "scenario", KNOWN_RUN), JSON.stringify(race));
 }
 
-/** Stores counterexamples of the same shop on warm processes: two of its scenario, and one of its API tests. */
+/** Stores counterexamples for the example shop, found with reused processes: two from its scenario, and one from its API tests. */
 export async function recordWarmSearches({ work, find }: Recorder): Promise<void> {
   const tests = "scenario/coupon-tests.mjs";
   cpSync(fileURLToPath(new URL("programs/coupon-tests.mjs", import.meta.url)), join(work, tests));

@@ -10,7 +10,7 @@ const worker = ["--", "node", "service/worker.mjs"];
 const server = ["--", "node", "service/server.mjs"];
 const search = ["app", "--virtual", "--seed", "7", "--schedules", "400", "--cores", "1"];
 
-/** For each stored folder, the arguments of a search that fails for another property. */
+/** Maps each stored folder to the arguments of a failing search. Each search violates a different property. */
 const findings: Readonly<Record<string, readonly string[]>> = {
   "app-twice": [...queue, "--env", "SAFE=1", "--skip-faults", "worker-terminate", ...worker],
   "app-stuck": [...queue, "--env", "GIVES_UP=1", "--guarantee", "at-most-once", "--only-faults", "reset", ...worker],
@@ -20,7 +20,7 @@ const findings: Readonly<Record<string, readonly string[]>> = {
   "app-late": [...orders, "--answer-within", "2s", "--env", "TIMEOUT_MS=9000", ...server],
 };
 
-/** Stores counterexamples of `app --virtual`, the files that `harness init` makes of the last one, and a known finding. */
+/** Stores counterexamples of `app --virtual`, the files that `harness init` generates from the last one, and a known finding. */
 export async function recordServices({ work, harness, store, find }: Recorder): Promise<void> {
   cpSync(join(thisPackage, "test/fixtures/app/virtual"), join(work, "service"), { recursive: true });
   for (const [name, args] of Object.entries(findings)) await find(join(SIMULATED, name), [...search, ...args]);
@@ -32,7 +32,7 @@ export async function recordServices({ work, harness, store, find }: Recorder): 
   await find(join(SIMULATED, "app-lost"), args);
   await harness(["accept", "--reason", "The customer asks again"]);
   await store("known", args);
-  // In the top folder, the file would count for every other test of this release.
+  // If it stayed in the root folder, the known-findings file would apply to every other test of this release.
   mkdirSync(join(work, "known"), { recursive: true });
   renameSync(join(work, "harness.known.yaml"), join(work, KNOWN_FINDINGS));
   writeFileSync(join(work, KNOWN_RUN), JSON.stringify(args));

@@ -25,7 +25,10 @@ const symptoms: Readonly<Record<string, readonly [member: string, fault: string]
   injected: ["refused", "reset"],
 };
 
-/** Stores a search without a finding, a counterexample for each kind of fault, and two for each newly shipped simulation: by name, and copied. */
+/**
+ * Stores a search without findings and a counterexample for each kind of fault. Each built-in simulation that is new in the release gets
+ * two counterexamples: one from running it by name, and one from a copy made by `harness init`.
+ */
 export async function recordSimulations({ work, harness, store, find }: Recorder): Promise<void> {
   const explore = (name: string, ...args: string[]) =>
     find(join(SIMULATED, name), ["explore", ...args, "--seed", "7", "--schedules", "3000"]);

@@ -1,5 +1,5 @@
-// jiti test/compatibility/record.ts CHECKOUT COMMIT [PART...]: records what the release in a checkout promises to its users.
-// Build it first, with `npm ci && npm run build`.
+// jiti test/compatibility/record.ts CHECKOUT COMMIT [PART...]: records the public interface and stored files of the release in CHECKOUT.
+// Build the checkout first, with `npm ci && npm run build`.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { RELEASES, SURFACE } from "./package.ts";

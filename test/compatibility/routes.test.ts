@@ -11,7 +11,7 @@ test("every HTTP route of harness proxy keeps its released status code and respo
     await server;
   });
   const [url] = await once(createInterface({ input: server.stdout }), "line");
-  // Nothing connects to the proxy, so its upstream is never asked.
+  // No client connects to the proxy, so it never contacts its upstream.
   const proxy = { name: "a", listen: "127.0.0.1:0", upstream: new URL(url).host };
   const toxic = { name: "slow", type: "latency", stream: "downstream", toxicity: 1, attributes: { latency: 5 } };
   const shown = { name: "a", upstream: proxy.upstream, enabled: true };

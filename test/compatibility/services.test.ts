@@ -56,7 +56,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, KNOWN_FINDINGS))
       const bash = (script: string, env = {}) => execa("bash", ["-ec", script], { cwd, env, reject: false });
       await bash(`mkdir counterexamples; cp ${SIMULATED}/app-late/counterexample.json counterexamples`);
       expect(await bash(replay)).toMatchObject({ exitCode: 1, stdout: expect.stringContaining(LATE) });
-      // The service has three searches. A release that has stored replicas adds two for them.
+      // There are three searches for the service, and two more if the release stored `defineReplicas` applications.
       expect(searches).toHaveLength(existsSync(join(cwd, REPLICAS)) ? 5 : 3);
       for (const search of searches)
         expect(await bash(search, { HARNESS_DRY_RUN: "true" })).toMatchObject({ exitCode: 0 });

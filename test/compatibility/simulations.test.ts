@@ -66,7 +66,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
       });
       const failures = await failuresOfTests(cwd, files);
       for (const [index, { name, message }] of kinds.entries()) {
-        // A long message is wrapped.
+        // Long messages are line-wrapped, so whitespace is normalised before the comparison.
         const unwrapped = failures[files[index]].map((failure) => failure?.replaceAll(/\s+/g, " "));
         expect(unwrapped, name).toEqual([expect.stringContaining(message)]);
       }

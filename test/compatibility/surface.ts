@@ -22,7 +22,7 @@ interface Entry {
   parameters?: Record<string, { values?: string[] }>;
 }
 
-/** All that a user can name in a built package, one sorted line for each: `flag lock --workers`. */
+/** Lists every public name of a built package as sorted lines, such as `flag lock --workers`. */
 export async function surfaceOf(root: string): Promise<string[]> {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-"));
   const { run, close } = openCommand(root, cwd);
@@ -51,7 +51,7 @@ export async function surfaceOf(root: string): Promise<string[]> {
   return [...new Set(lines)].sort();
 }
 
-/** The reference of the package is made from its options, and a test keeps it current. */
+/** Reads the environment variables from the command reference, which is generated from the options and kept current by a test. */
 function variablesOf(root: string): string[] {
   const reference = readFileSync(join(root, "docs/reference/commands.md"), "utf8");
   return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| (`HARNESS_[^|]+)/gm)].flatMap(([, flag, cell]) =>
@@ -59,7 +59,7 @@ function variablesOf(root: string): string[] {
   );
 }
 
-/** The flags in a help text, and the words that each takes, such as `--trace auto|on|off`. */
+/** Lists the flags in a help text, and the keywords that each accepts, such as `--trace auto|on|off`. */
 function flagsIn(help: string, command: string): string[] {
   return [...help.matchAll(/^ {2}(--[a-z-]+)(?: ([a-z][a-z|-]*)(?= {2}|$))?/gm)].flatMap(([, flag, words]) => [
     `flag ${command} ${flag}`,
@@ -76,7 +76,7 @@ function namesOf({ name, aliases = [], targets = [], parameters = {} }: Entry): 
   return [name, ...aliases, ...inside.map((part) => `${name}(${part})`)];
 }
 
-/** The events of a history stand in many places of a result. The stored histories hold their fields. */
+/** History events appear in many places in a result, so their fields are listed only once. The stored histories also cover them. */
 const EVENTS = /\.evidence\[\]$/;
 
 function fieldsOf(schema: JsonSchema | boolean | undefined, root: JsonSchema, path: string, refs = 0): string[] {
@@ -97,7 +97,7 @@ function fieldsOf(schema: JsonSchema | boolean | undefined, root: JsonSchema, pa
 
 async function exportsOf(root: string, cwd: string): Promise<string[]> {
   const entries = Object.entries<object>(manifestOf(root).exports).filter(([path]) => path !== "./package.json");
-  // What has no `require` needs its test runner around it.
+  // An entry point without a `require` condition can be loaded only inside its test runner.
   const loadable = entries.filter(([, ways]) => "require" in ways).map(([path]) => join("holdfast", path));
   const program = `for (const name of ${JSON.stringify(loadable)})
     for (const [how, exports] of [["import", await import(name)], ["require", require(name)]])

@@ -34,7 +34,7 @@ const parsed = new Map();
 const parse = host.getSourceFile;
 host.getSourceFile = (name, ...rest) => parsed.get(name) ?? parsed.set(name, parse(name, ...rest)).get(name);
 
-/** Users' functions get today's arguments, which READ covers. So only what they return is compared. */
+/** For a user's callback, only the return type is compared. Its arguments come from the current package, and READ covers those. */
 const HELPERS = `
 type Given<T, Depth extends 0[] = []> = Depth["length"] extends 5 ? unknown
   : T extends Promise<infer Value> ? Promise<Given<Value, Depth>>
@@ -47,7 +47,7 @@ type Arguments<T> = T extends (...args: infer All) => unknown ? All : unknown;
 type Methods<T> = { [Key in keyof T]: Arguments<T[Key]> };
 type Keys<T> = T extends object ? keyof T : never;`;
 
-/** A program that uses each export of an entry as the release declared it. */
+/** Generates a program that uses each export of an entry point as the release declared it. */
 function programFor(project: string, entry: string): string {
   const file = declarationsOf(join(project, "declarations"), entry);
   const program = ts.createProgram([file], options, host);

@@ -1,30 +1,30 @@
 import { stripVTControlCharacters } from "node:util";
 
-/** A page of the documentation as a test sees it: files to write down, and commands to run, in the order of the page. */
+/** A documentation page, parsed into the files to write and the commands to run, in page order. */
 export interface Page {
-  /** Blocks of code whose first line is a comment with a file name. A later block with the same name replaces the file from its line on. */
+  /** Code blocks whose first line is a comment with a file name. A later block with the same name replaces the file from that point on. */
   files: readonly { name: string; contents: string; line: number }[];
   commands: readonly DocumentedCommand[];
 }
 
-/** A line of a `sh` block, with what the comment before the block says about testing it. */
+/** A command in a `sh` block, with the test directives from the comment before the block. */
 export interface DocumentedCommand {
-  /** As a reader would paste it. */
+  /** The command exactly as a reader would paste it. */
   written: string;
   line: number;
   directives: Directives;
-  /** The `console` block that follows its `sh` block, if it is the last command there. */
+  /** The sample output: the `console` block after the `sh` block. Only the last command of a block has one. */
   sample?: string;
 }
 
 /**
- * `<!-- test: ... -->` before a block, or `<!-- test page: ... -->` for the whole page; several are separated by `;`:
- * - `exit 1`: the exit code that is expected instead of 0
- * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: what shortens it; not in `npm run soak:docs`
- * - `soak exit 1`: the exit code there, where a run ends with its verdict
- * - `before "npx harness ..."`: what has to be there already, run before the block
+ * Directives go in `<!-- test: ... -->` before a block, or in `<!-- test page: ... -->` for the whole page, separated by `;`:
+ * - `exit 1`: the expected exit code, if it is not 0
+ * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: shorten the command, except in `npm run soak:docs`
+ * - `soak exit 1`: the expected exit code in `npm run soak:docs`, where the command runs to its verdict
+ * - `before "npx harness ..."`: a setup command to run before the block
  * - `fixture NAME`: copies test/fixtures/documentation/NAME, and runs its setup.sh before the block
- * - `skip because ...`: never run, and why
+ * - `skip because ...`: skips the block, and gives the reason
  */
 export interface Directives {
   exit: number;
@@ -40,7 +40,7 @@ const fence = /^(?:<!-- test: (?<directives>.*?) -->\n+)?```(?<language>[\w-]*)\
 const pageDirective = /^<!-- test page: (.*?) -->$/m;
 const fileName = /^(?:\/\/|#|--) (?<name>[\w./-]+\.(?:ts|mts|js|mjs|cjs|json|ya?ml|py|sql|txt))\s*$/;
 
-/** Throws for a directive that nobody understands. */
+/** Parses a Markdown page. Throws on an unknown directive. */
 export function readPage(markdown: string): Page {
   const ofPage = pageDirective.exec(markdown)?.[1];
   const files: Page["files"][number][] = [];
@@ -65,7 +65,7 @@ export function readPage(markdown: string): Page {
   return { files, commands };
 }
 
-/** Commands that stand in a block of no language, and are therefore not run. */
+/** Finds commands in code blocks that have no language tag, and are therefore not run. */
 export function unmarkedCommands(markdown: string): string[] {
   return [...markdown.matchAll(fence)]
     .filter(({ groups }) => groups?.language === "")
@@ -73,14 +73,14 @@ export function unmarkedCommands(markdown: string): string[] {
     .filter((line) => /^(npx harness|harness|HARNESS_\w+=) /.test(line));
 }
 
-/** The command as a test runs it. */
+/** Applies the `replace` directives to a command. */
 export function shortened({ written, directives: { replace } }: DocumentedCommand): string {
   return replace.reduce((text, [from, to]) => text.replaceAll(from, to), written);
 }
 
 /**
- * The lines of a sample that the real output does not have in this order. Figures, ids and line breaks differ from run to run, and
- * do not count. `...` stands for anything.
+ * Returns the lines of a sample that do not appear in the real output in the same order. Numbers, IDs and line breaks are ignored, because
+ * they vary between runs. `...` matches anything.
  */
 export function missingFrom(output: string, sample: string): string[] {
   const real = shapeOf(output);

@@ -11,12 +11,12 @@ export interface CommandOutcome {
   ms: number;
 }
 
-/** A folder as a reader has it who installed the package: `npx harness` is the built command of this checkout. */
+/** Creates a project folder with the package installed, as a reader would have it. `npx harness` runs this checkout's build. */
 export function readersFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-docs-"));
   mkdirSync(join(folder, "node_modules"));
   mkdirSync(join(folder, ".programs"));
-  // A copy, as an installed package is one: what lies in node_modules by its real path is not transformed by vite.
+  // The package is copied, as in a real install, because vite transforms any file whose real path is outside node_modules.
   const installed = join(folder, "node_modules", "holdfast");
   for (const path of ["package.json", "dist"]) cpSync(path, join(installed, path), { recursive: true });
   const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
@@ -26,7 +26,7 @@ export function readersFolder(): string {
     symlinkSync(resolve("node_modules", name), join(folder, "node_modules", name));
   }
   writeFileSync(join(folder, "package.json"), '{ "name": "reader", "version": "1.0.0", "type": "module" }\n');
-  // Everything else that npx is asked for is the real one's.
+  // The npx wrapper passes the commands that it does not handle to the real npx.
   const real = resolve(dirname(process.execPath), "npx");
   const bin = join(installed, "dist/harness/cli/bin.js");
   const vitest = resolve("node_modules/vitest/vitest.mjs");
@@ -43,7 +43,7 @@ exec "${real}" "$@"
   return folder;
 }
 
-/** Writes the files of a page down and runs its commands one after the other, each in the folder that the last one left. */
+/** Writes a page's files and runs its commands sequentially in one folder, so that each command sees the files of earlier ones. */
 export async function runPage(page: Page, folder: string, { full }: { full: boolean }): Promise<CommandOutcome[]> {
   const outcomes: CommandOutcome[] = [];
   for (const command of page.commands) {
@@ -53,7 +53,10 @@ export async function runPage(page: Page, folder: string, { full }: { full: bool
   return outcomes;
 }
 
-/** A guide shows a command before its files. So each file is there from the start, in the version that the reader has at this line. */
+/**
+ * Writes each file in the version that applies at `line`. A guide may show a command before the files that it needs, so the first version
+ * of every file exists from the start.
+ */
 function writeFiles({ files }: Page, line: number, folder: string): void {
   for (const [index, file] of files.entries()) {
     const isFirstVersion = files.findIndex(({ name }) => name === file.name) === index;
@@ -69,7 +72,7 @@ async function runCommand(documented: DocumentedCommand, folder: string, full: b
   if (before !== undefined) await shell(before, folder, {});
   const command = full ? documented.written : shortened(documented);
   const startedMs = performance.now();
-  // One thread, where a few schedules are enough.
+  // A shortened command needs only a few schedules, so one thread is enough.
   const env = full ? {} : { HARNESS_THREADS: "1", ...documented.directives.env };
   const { exitCode, all } = await shell(command, folder, env);
   return { command, exitCode, output: all ?? "", ms: performance.now() - startedMs };

@@ -1,5 +1,5 @@
 // bee-queue 2.0.0: if the connection breaks while a queue with activateDelayedJobs starts, the process spins for ever.
-// Its promise `ready` stays rejected, and the activation of delayed jobs awaits it again at once.
+// Its `ready` promise stays rejected, and the code that activates delayed jobs awaits it again in a busy loop.
 //   npm install bee-queue@2.0.0; node bee-queue-spins.mjs PORT_OF_AN_EMPTY_REDIS
 import { fork } from "node:child_process";
 import { once } from "node:events";

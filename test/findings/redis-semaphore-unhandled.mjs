@@ -1,5 +1,5 @@
-// redis-semaphore 5.8.0: a renewal that fails ends the process, though onLockLost is there to be told.
-// Its timer calls an async function and leaves the rejection to nobody.
+// redis-semaphore 5.8.0: a failed renewal crashes the process, even if an onLockLost callback is set.
+// The renewal timer calls an async function and does not handle its rejection.
 import { Redis } from "ioredis";
 import { Mutex } from "redis-semaphore";
 

@@ -1,5 +1,5 @@
-// redlock 5.0.0-beta.2 (installed here as redlock5): acquire returns a lock that is over already.
-// The reply comes 300 ms late, under a TTL of 100 ms; whether anything is left of the TTL is not looked at.
+// redlock 5.0.0-beta.2 (installed under the alias redlock5): acquire returns a lock that has already expired.
+// The reply is delayed by 300 ms and the TTL is 100 ms. The library does not check whether any of the TTL remains.
 import { Redis } from "ioredis";
 import { default as Redlock } from "redlock5";
 

@@ -1,5 +1,5 @@
-// redlock 5.0.0-beta.2 (installed here as redlock5): `using` tells of a loss after it has released.
-// An extension that is under way when the routine ends sets the timer for the next one, and nobody clears it.
+// redlock 5.0.0-beta.2 (installed under the alias redlock5): `using` signals a lost lock after it has released the lock.
+// An extension that is in flight when the routine ends sets the timer for the next extension, and that timer is never cleared.
 import { Redis } from "ioredis";
 import { default as Redlock } from "redlock5";
 
@@ -14,7 +14,7 @@ for (const name of ["eval", "evalsha"]) {
   redis[name] = async (...call) => {
     const reply = await run(...call);
     replies += 1;
-    // The second is that of the extension: the routine ends shortly before the library has it.
+    // The second reply belongs to the extension. End the routine just before the library receives that reply.
     if (replies === 2) {
       endRoutine();
       await new Promise((resolve) => setTimeout(resolve, 20));

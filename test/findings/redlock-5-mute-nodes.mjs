@@ -1,5 +1,5 @@
-// redlock 5.0.0-beta.2 (installed here as redlock5): without a majority of replies, acquire never comes back.
-// A vote ends with a majority for or against; no time limit of its own, and ioredis has none either.
+// redlock 5.0.0-beta.2 (installed under the alias redlock5): acquire hangs unless a majority of the nodes reply.
+// A vote ends only when a majority is for or against. Neither the library nor ioredis applies a timeout.
 import { createServer } from "node:net";
 import { Redis } from "ioredis";
 import { default as Redlock } from "redlock5";

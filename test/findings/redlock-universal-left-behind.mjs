@@ -1,5 +1,5 @@
-// redlock-universal 0.8.5, createRedlock: an acquire that failed leaves its key on nodes whose reply was late.
-// It unlocks only nodes that had said OK; Redlock unlocks all. Until the TTL of 30 s is over nobody is granted the lock.
+// redlock-universal 0.8.5, createRedlock: a failed acquire leaves its key on nodes that replied late.
+// It unlocks only the nodes that replied OK, whereas Redlock unlocks all. No client can acquire the lock until the 30 s TTL expires.
 import { Redis } from "ioredis";
 import { createRedlock, IoredisAdapter } from "redlock-universal";
 

@@ -1,5 +1,5 @@
-// redlock-universal 0.8.5: using() under a TTL of 1,250 ms or less renews without a pause.
-// It renews at 80 % of the TTL, but what is due within its least interval of 1 s it does at once, again and again.
+// redlock-universal 0.8.5: with a TTL of 1,250 ms or less, using() renews the lock in a busy loop.
+// It renews at 80% of the TTL, but a renewal that is due within its minimum interval of 1 s runs immediately, every time.
 import { Redis } from "ioredis";
 import { createLock, IoredisAdapter } from "redlock-universal";
 

@@ -1,7 +1,7 @@
 export interface Area {
-  /** Files and folders of code that decides a verdict. */
+  /** The files and folders to mutate, which contain code that decides a verdict. */
   sources: string[];
-  /** The tests that must notice a mutant of it, as globs. They run in this order, so the quickest come first. */
+  /** Globs for the tests that must catch a mutant of these sources. They run in this order, so list the fastest first. */
   tests: string[];
 }
 

@@ -44,7 +44,7 @@ interface Result {
   statusReason?: string | undefined;
 }
 
-/** Stryker changes only its copy of the checkout, in a temporary folder. Returns its status for each mutant. */
+/** Runs Stryker, which mutates only a temporary copy of the checkout. Returns Stryker's status for each mutant. */
 async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: number): Promise<Map<string, Result>> {
   const tempDirName = mkdtempSync(join(tmpdir(), "holdfast-mutants-"));
   process.once("exit", () => rmSync(tempDirName, { recursive: true, force: true }));
@@ -61,7 +61,7 @@ async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: numb
     vitest: { configFile: "test/mutants/vitest.config.ts", related: false },
     ignorePatterns: ["/docs", "/harness-results", "/test/compatibility"],
     disableTypeChecks: false,
-    // Generous, because a run that is only slow would count as caught.
+    // The timeout is generous, because a mutant whose run is merely slow would otherwise count as caught.
     timeoutMS: 60_000,
     reporters: process.stdout.isTTY ? ["progress"] : [],
     logLevel: "error" as never,

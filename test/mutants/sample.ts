@@ -41,13 +41,13 @@ export async function listMutants(files: readonly string[]): Promise<Mutant[]> {
   });
 }
 
-/** Shorter strings stay in, because they may be the names of states, such as "not tested". */
+/** Whether a mutant empties a string of four or more words. Shorter strings are kept, because they may name states such as "not tested". */
 export function emptiesSentence({ mutatorName, original }: Mutant): boolean {
   const words = original.replace(/\$\{[^}]*\}/g, "").split(/\s+/);
   return mutatorName === "StringLiteral" && words.filter((word) => /[a-z]/i.test(word)).length >= 4;
 }
 
-/** Draws by a hash, so that an edit of one file does not change which mutants of the others are likely to be drawn. */
+/** Samples by hash, so that editing one file does not change which mutants of other files are likely to be selected. */
 export function drawSample(mutants: readonly Mutant[], size: number, seed: number): Mutant[] {
   const rank = ({ fileName, location, replacement }: Mutant) =>
     createHash("sha256")

@@ -1,7 +1,7 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
-/** The tests of one area. `run.ts` sets the variable. */
+/** The test globs of one area. `run.ts` sets HOLDFAST_MUTANT_TESTS. */
 const include: string[] = JSON.parse(process.env.HOLDFAST_MUTANT_TESTS ?? "[]");
 
 class AsListed extends BaseSequencer {
@@ -16,7 +16,7 @@ export default defineConfig({
   test: {
     include,
     isolate: false,
-    // Generous, because a test that is only slow on a busy machine would count as one that caught its mutant.
+    // The timeout is generous, because a test that timed out on a busy machine would count as having caught the mutant.
     testTimeout: 60_000,
     sequence: { sequencer: AsListed },
   },

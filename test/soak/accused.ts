@@ -15,7 +15,7 @@ const onOneServer = ["set-nx", "set-nx-renewing", "set-nx-fenced", "redlock-univ
 const onFiveServers = ["redlock-4"];
 const lockFlags = (locks: readonly string[]) => locks.flatMap((lock) => ["--lock", lock]);
 
-/** Each runs once with every seed. A run without the controls would have no trials. */
+/** Each command runs once per seed. The controls stay enabled, because a run without them has no trials. */
 const commands = {
   lock: [
     ["lock", ...lockFlags(onOneServer)],
@@ -29,22 +29,22 @@ interface Accusation {
   scenario: string;
   check: string;
   message: string;
-  /** The command that does it again. */
+  /** The command that reproduces the finding. */
   replay: string;
 }
 
-/** What one command said. A judgement is one lock in one scenario, in one trial, or in the comparison of `harness lock`. */
+/** The outcome of one command. A judgement is one lock's verdict in a scenario, a trial, or the comparison of `harness lock`. */
 interface Outcome {
   judgements: number;
-  /** What was found, true or not. */
+  /** All findings, including false positives. */
   found: Accusation[];
   /** Why no verdict was reached. */
   unknown: string[];
 }
 
 /**
- * Runs correct locks on a machine that is kept busy, and prints every finding that is not true of them on a quiet one. The
- * folders of such runs stay, with their histories.
+ * Runs correct locks on a machine under load, and prints every false positive: a finding that would not occur on an idle machine. The
+ * folders of those runs are kept, with their histories.
  */
 export async function soakAccused(args: string[]): Promise<number> {
   const { values } = parseArgs({
@@ -55,7 +55,7 @@ export async function soakAccused(args: string[]): Promise<number> {
       minutes: { type: "string", default: "600" },
       only: { type: "string" },
       load: { type: "string", default: "20" },
-      /** Runs side by side. They take the place of busy loops: the load stays the same, and the whole takes less time. */
+      /** The number of concurrent runs. They replace busy loops, so the load stays the same and the soak finishes sooner. */
       "at-once": { type: "string", default: "4" },
     },
   });
@@ -67,11 +67,11 @@ export async function soakAccused(args: string[]): Promise<number> {
       commands[kind].map((command, index) => ({ command, seed, name: `${kind}${index + 1}-seed${seed}` })),
     ),
   );
-  // Runs and load share one priority, below that of everything else on the machine.
+  // The runs and the busy loops share one priority, which is lower than that of the machine's other processes.
   setPriority(10);
   const load = keepLoaded(Number(values.load));
   const ending = new AbortController();
-  // Not `once`: execa ends this process itself when it finds that nobody else listens any more.
+  // Use `on`, not `once`: execa terminates this process if it finds no other listener for the signal.
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => ending.abort());
   ending.signal.addEventListener("abort", load.stop);
   const startedMs = Date.now();
@@ -115,7 +115,7 @@ export async function soakAccused(args: string[]): Promise<number> {
   return tally.false + tally.failed > 0 ? 1 : 0;
 }
 
-/** A text tells why there is no result. */
+/** Runs one command. If it produces no result, resolves with a string that gives the reason. */
 async function run(command: readonly string[], out: string, signal: AbortSignal): Promise<Outcome | string> {
   rmSync(out, { recursive: true, force: true });
   const { stdout, stderr, exitCode } = await execa(process.execPath, [bin, ...command, "--json", "--out", out], {
@@ -159,7 +159,7 @@ function ofMatrix(json: unknown): Outcome {
     found: cells.flatMap(({ lock, scenario, verdict, checks, reason, evidence, replay }) =>
       (verdict === "broke" || verdict === "hung" ? checks : []).flatMap((check) => {
         const shown = evidence.find((finding) => finding.check === check);
-        // A cell also names the checks of its warnings.
+        // A cell's `checks` also include those that only raised a warning. They have no evidence, and are skipped.
         if (!shown && evidence.length > 0) return [];
         return { lock, scenario, check, replay, message: shown ? `${shown.class}. ${shown.message}` : reason };
       }),

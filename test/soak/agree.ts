@@ -8,8 +8,9 @@ const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/agree");
 
 /**
- * For each shipped lock, `explore` and `lock --virtual` must reach one verdict, and with `--real` also `lock`. The events of each defect and
- * limit of the search are then judged again as a run of `lock --virtual`, and must violate the same properties.
+ * Checks that `explore` and `lock --virtual` reach the same verdict for each built-in lock, and with `--real`, that `lock` does too. Each
+ * counterexample of the search, whether it shows a defect or something that is not guaranteed, is then replayed as a `lock --virtual` run
+ * and must violate the same properties.
  */
 export async function soakAgree(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
@@ -32,7 +33,7 @@ export async function soakAgree(args: string[]): Promise<number> {
     const common = ["--lock", name, "--seed", values.seed];
     const rounds = ["--rounds", values.rounds, "--duration", `${5 * Number(values.rounds)}s`];
     const run = ["lock", ...common, ...rounds, ...(capabilities.nodes > 1 ? ["--topology", "redlock"] : [])];
-    // As many schedules as the search beside `harness lock` has.
+    // Use the same number of schedules as the search that `harness lock` runs.
     const explored = await harness("explore", ...common, "--schedules", String(100 * Number(values.rounds)));
     const runs = [await harness(...run, "--virtual"), ...(values.real ? [await harness(...run)] : [])];
     const problems = runs.flatMap(({ status, replay }) => (status === explored.status ? [] : `${status}: ${replay}`));

@@ -17,7 +17,7 @@ const ONLY_METRICS = ["--skip-tests", "plain-handler,trials,search"];
 export interface PlannedRun {
   lock: keyof typeof LOCKS;
   seed: number;
-  /** A value of the lock's LOCK_CHANGE, or `none`. */
+  /** The value of the lock's LOCK_CHANGE variable, or `none`. */
   change: string;
   machine: "idle" | "busy" | "one-core";
 }
@@ -49,7 +49,7 @@ export async function storeRun(planned: PlannedRun, folder: string, bin: string,
   );
 }
 
-/** The runs that the folder has already. */
+/** Reads the runs that are already stored in the folder. */
 export function readRuns(folder: string): StoredRun[] {
   if (!existsSync(listOf(folder))) return [];
   const lines = readFileSync(listOf(folder), "utf8").trim().split("\n");

@@ -1,5 +1,5 @@
-// Does `harness compare` tell a slower lock from a slower machine? Makes real runs on an idle machine, on a busy one and on one core,
-// and compares their HTML reports in all pairs. Runs that --out has already are used again, and --only limits which are added.
+// Checks that `harness compare` distinguishes a slower lock from a slower machine. Records real runs on an idle machine, on a busy one and
+// on a single core, and compares their HTML reports pairwise. Runs already in --out are reused, and --only limits which are added.
 
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -15,7 +15,7 @@ import { type PlannedRun, readRuns, type StoredRun, storeRun } from "./compare-r
 
 const CHANGES = "round-trip sleep tail throughput retry spin-tail script-tail timer-leak compute throws".split(" ");
 const TWO_OF_EACH = Object.fromEntries(CHANGES.map((change) => [change, 2]));
-/** For each machine and change, how many runs. Two changed runs and five unchanged ones make ten pairs. */
+/** The number of runs for each machine state and change. Two changed runs and five unchanged ones give ten pairs. */
 const RUNS = { idle: { none: 5, ...TWO_OF_EACH }, busy: { none: 5, ...TWO_OF_EACH }, "one-core": { none: 5 } };
 const MIN_PASSED_SHARE = 0.95;
 const MIN_FOUND_SHARE = 0.9;
@@ -65,7 +65,7 @@ export async function soakCompare(args: string[]): Promise<number> {
 
 const isPassed = ({ status, verdict }: CompareResult): boolean => status === "passed" && verdict !== "inconclusive";
 
-/** A change may also break a check, but the soak asks whether a metric detects it. */
+/** Whether a gated metric detected the change. A failed check alone does not count, because this soak tests the metrics. */
 const isRegressed = ({ status, metrics }: CompareResult): boolean =>
   status === "failed" && metrics.some(({ gated, verdict }) => gated && verdict === "regressed");
 

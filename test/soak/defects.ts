@@ -8,7 +8,7 @@ import { lockRegistry } from "../../workloads/locks/registry.ts";
 const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/defects");
 
-/** The defects of docs/defects.md, as the start of the tag of their finding. */
+/** The defects listed in docs/defects.md, each given as a prefix of its finding's tag. */
 const KNOWN: Readonly<Record<string, readonly string[]>> = {
   "redlock-5": ["validity: dead grant", "hang: acquire"],
   "redlock-5-using": ["hygiene: lost after release"],
@@ -18,13 +18,13 @@ const KNOWN: Readonly<Record<string, readonly string[]>> = {
   "redis-semaphore": ["hygiene: unplanned exit"],
   "redis-semaphore-redlock": ["hang: acquire", "hygiene: renewal after release"],
   "simple-redis-mutex": ["ownership: extended"],
-  // The matrix shows this mistake by another check.
+  // The matrix detects this bug with a different check than the search does.
   "broken-never-tells": ["exclusion: broken promise"],
 };
 
 /**
- * Searches each library and each lock that is broken on purpose for ten seconds, and says which known mistakes were found. With `--real`,
- * each defect is also played on real processes.
+ * Searches each library and each deliberately broken lock for ten seconds, and reports which known bugs were found. With `--real`, each
+ * defect is also replayed on real processes.
  */
 export async function soakDefects(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
@@ -74,7 +74,7 @@ export async function soakDefects(args: string[]): Promise<number> {
 }
 
 function howFound(known: string, result: ExploreResult, isBroken: boolean): string | undefined {
-  // Most broken locks are made from set-nx, and have its late grant. That is not the mistake that they were made for.
+  // Most broken locks derive from set-nx and inherit its late grant. That does not count as the bug they were written to show.
   const isOwn = ({ tag }: ExploredDefect) => !isBroken || known === "validity" || tag !== "validity: dead grant";
   const timesMs = result.defects
     .filter(
@@ -88,7 +88,7 @@ function howFound(known: string, result: ExploreResult, isBroken: boolean): stri
 const tagsOf = (defect: ExploredDefect, { findings }: ExploreResult) =>
   defect.findings.map((at) => findingTag(findings[at]!));
 
-/** A replay mostly waits, so several run at the same time. */
+/** Runs several replays concurrently, because a replay spends most of its time waiting. */
 async function replayAll(plans: readonly string[], atOnce: number): Promise<boolean[]> {
   if (plans.length === 0) return [];
   const happens = await Promise.all(plans.slice(0, atOnce).map(happensOnRealRedis));

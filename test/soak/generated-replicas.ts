@@ -1,4 +1,5 @@
-// Measures how often `converge` is wrong about generated designs. test/fixtures/generated-replicas has the designs, and the witnesses that label them.
+// Measures how often `converge` gives the wrong verdict on generated designs. test/fixtures/generated-replicas contains the designs, and
+// the witnesses: fixed scenarios that determine, without Holdfast, whether a design is broken.
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { runConverge } from "../../harness/converge/run-converge.ts";
@@ -9,12 +10,12 @@ const MIN_SHARE_FOUND = 0.95;
 
 interface Answer {
   status: string;
-  /** Empty for a sound design. */
+  /** The witnesses that show the design to be broken. Empty for a correct design. */
   witnesses: string[];
   schedules: number;
 }
 
-/** @param schedules undefined: the default time */
+/** @param schedules the number of schedules to run, or undefined to search for the default time */
 export async function judgeDesign(recipe: Recipe, seed: number, schedules: number | undefined): Promise<Answer> {
   const ref = { name: "design", path: resolve("test/fixtures/generated-replicas/design.mjs"), options: { ...recipe } };
   // The first failure decides the verdict, so the rest of the search is skipped.

@@ -1,4 +1,5 @@
-// Checks the search of races against a judge that shares none of its ideas. test/fixtures/generated-services has the services and that judge.
+// Checks the race condition search against an independent judge that uses a different method. test/fixtures/generated-services contains the
+// services and the judge.
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -12,7 +13,7 @@ import { withRedis } from "../bench/redis.ts";
 import { writeSchema } from "../fixtures/generated-services/data.mjs";
 import { drawRecipes, type Recipe } from "../fixtures/generated-services/recipes.ts";
 
-/** So many services share a process, and a run of Holdfast. */
+/** The number of services that share one process and one Holdfast run. */
 const SERVICES_OF_A_RUN = 20;
 const BIN = "dist/harness/cli/bin.js";
 
@@ -20,7 +21,7 @@ export interface Answer {
   recipe: Recipe;
   verdict: "PASSED" | "FAILED" | "UNKNOWN";
   detail: string | undefined;
-  /** How the independent judge saw a wrong outcome. Undefined: it saw none. */
+  /** How the independent judge provoked a wrong outcome, or undefined if it found none. */
   conviction: "plain" | "with random waits" | "beside its neighbour" | undefined;
 }
 
@@ -39,7 +40,7 @@ function askJudge(cwd: string): Promise<Record<string, Answer["conviction"]>> {
   });
 }
 
-/** A service gets the verdict that a run with only its routes would have. With none in the table, nothing speaks against it. */
+/** Derives the verdict that a run with only this service's routes would have. A service with no routes in the result passes. */
 function readVerdict(routes: HttpRouteOutcome[], { name }: Recipe): Pick<Answer, "verdict" | "detail"> {
   const own = routes.filter(({ route }) => route.includes(`/${name}/`));
   const wrong = own.find(({ grade }) => grade.startsWith("wrong"));
@@ -78,7 +79,10 @@ function nameOutcome({ verdict, conviction }: Answer): string {
 
 export const isMissed = ({ verdict, conviction }: Answer): boolean => verdict === "PASSED" && conviction !== undefined;
 
-/** No convicted service may pass, and at most one in twenty may be UNKNOWN. A FAILED without a conviction is printed, for a person to explain. */
+/**
+ * No service that the judge found faulty may pass, and at most one service in twenty may be UNKNOWN. A FAILED verdict that the judge did
+ * not confirm is printed for manual review.
+ */
 export async function soakGeneratedServices(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,
@@ -89,7 +93,7 @@ export async function soakGeneratedServices(args: string[]): Promise<number> {
     },
   });
   const answers: Answer[] = [];
-  // One kind of fixtures in a run, so that a kind which the run cannot follow spoils no other.
+  // Each run has only one kind of fixtures, so that a kind that Holdfast cannot handle does not affect the others.
   const recipes = drawRecipes(Number(values.services), Number(values.seed));
   for (const alike of groupBy(recipes, ({ fixtures }) => fixtures).values())
     while (alike.length > 0)

@@ -1,4 +1,4 @@
-// Checks the crash test and `redeliver` against generated workers, whose right answers test/fixtures/generated-workers computes.
+// Checks the crash test and `redeliver` against generated workers. test/fixtures/generated-workers computes the expected results.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -34,7 +34,7 @@ async function runWorker(recipe: Recipe, fault: string, bin: string) {
 
 const toHarm = ({ outcome }) => (["lost", "half-done"].includes(outcome) ? "missing" : outcome);
 
-/** Compares the answer at each step, because one defect can hide a missed one. */
+/** Runs the crash test and checks the result of every step, because the overall verdict could hide a missed defect behind a found one. */
 export async function crashWorker(recipe: Recipe, bin = BIN) {
   const result = await runWorker(recipe, "worker-kill", bin);
   const steps = computeCrashes(recipe);

@@ -10,14 +10,14 @@ import type { Recipe } from "../fixtures/locks/recipes.ts";
 export interface Answer {
   recipe: Recipe;
   schedules: number;
-  /** Begins with `accused`, `missed` or `false cause`. Undefined: the judge was right. */
+  /** Describes a wrong verdict, starting with `accused`, `missed` or `false cause`. Undefined if the verdict was correct. */
   wrong?: string | undefined;
 }
 
-/** Generates locks, in turns a sound one and one with a mistake, and says of each whether the judge was right. */
+/** Generates locks that are alternately correct and broken, and yields for each whether Holdfast's verdict was correct. */
 export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGenerator<Answer> {
   const program = await bundleProgram("test/soak/programs/judge-generated.ts");
-  // The bundle counts as a package, so it is not loaded again for each schedule. It has no state of its own.
+  // The bundle is treated as a package, so it is not reloaded for each schedule. This is safe because it has no module state.
   const [lock] = await findMatrixLocks([await bundleProgram("test/fixtures/locks/generated.ts")], process.cwd());
   const args = [program, JSON.stringify(await prepareLockForSearch(lock!)), String(seed), String(count)];
   const run = execa(process.execPath, [...SHORT_RUN_V8_FLAGS, ...args], { buffer: false, stderr: "inherit" });
@@ -30,7 +30,7 @@ export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGe
   }
 }
 
-/** No sound lock may be accused, no stated cause may be false, and 95 % of the mistakes must be found under the right property. */
+/** Requires no findings for correct locks and no wrongly stated causes. 95% of the bugs must be found, under the expected property. */
 export async function soakGenerated(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,

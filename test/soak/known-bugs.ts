@@ -6,7 +6,7 @@ import { type ConvergeFailure, convergeResultSchema } from "../../harness/result
 const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/known-bugs");
 
-/** One row of the earlier versions in docs/defects.md. */
+/** One row of the table of earlier library versions in docs/defects.md. */
 interface KnownBug {
   affected: string;
   mended: string;
@@ -26,13 +26,13 @@ const BUGS: readonly KnownBug[] = [
   { affected: "loro@1.16.4", mended: "loro@1.20.0", oracle: "UNDO" },
 ];
 
-/** Most bugs show within seconds. So a longer search follows only if a shorter one found nothing. */
+/** Increasing search durations. Most bugs appear within seconds, so a longer search runs only if the shorter one found nothing. */
 const TIMES = ["10s", "40s", "3m"];
 
 /**
- * Searches old versions of libraries, which come from the registry. The search knows nothing of the bugs. A bug is found if
- * a counterexample passes in the version that mended it.
- * @param only the affected versions to search. Empty: all
+ * Searches old library versions, installed from the registry, without any hints about their bugs. A bug counts as found if a counterexample
+ * passes with the version that fixed it.
+ * @param only the affected versions to search, or an empty array for all
  */
 export async function soakKnownBugs(only: string[]): Promise<number> {
   let missed = 0;

@@ -5,7 +5,7 @@ import { loadavg } from "node:os";
 const LOOK_EVERY_MS = 100;
 const LOOKS_BEFORE_CHANGE = 20;
 
-/** Counts until the process that started it is gone, so that it does not outlive one that was killed. */
+/** A shell busy loop that exits when its parent is gone, so that it cannot outlive a killed parent. */
 const BUSY_LOOP = 'while kill -0 "$0" 2>/dev/null; do i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; done';
 
 export interface Load {
@@ -15,8 +15,8 @@ export interface Load {
 }
 
 /**
- * Keeps the machine at `level` runnable processes, whatever else runs on it: busy loops are added while there are fewer,
- * and taken away while there are more. They have the priority of this process.
+ * Keeps the machine at `level` runnable processes, regardless of other load, by adding and removing busy loops. The loops inherit this
+ * process's priority.
  */
 export function keepLoaded(level: number | (() => number)): Load {
   const loops: ChildProcess[] = [];
@@ -47,7 +47,7 @@ export function keepLoaded(level: number | (() => number)): Load {
   };
 }
 
-/** Processes that run or wait for a core, this one left out. Where the system does not say, the mean of the last minute. */
+/** Counts the runnable processes, excluding this one. Falls back to the one-minute load average if /proc/stat does not exist. */
 function runnable(): number {
   if (!existsSync("/proc/stat")) return loadavg()[0] ?? 0;
   return Number(/^procs_running (\d+)$/m.exec(readFileSync("/proc/stat", "utf8"))?.[1] ?? 1) - 1;

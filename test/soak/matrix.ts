@@ -1,11 +1,11 @@
 import { execa } from "execa";
 import { type MatrixCell, matrixResultSchema } from "../../harness/results/matrix-schema.ts";
 
-/** Chance decides some cells, so two runs never agree in all of them. */
+/** The minimum share of cells that must agree. Some cells depend on chance, so two runs never agree completely. */
 const LEAST_SHARE = 0.95;
 
 /**
- * Compares the virtual matrix with real processes. The whole real matrix takes most of an hour.
+ * Compares the matrix in virtual time with the matrix on real processes. The full real matrix takes almost an hour.
  * @param only options of `harness matrix` that choose locks and scenarios
  */
 export async function soakMatrix(only: string[]): Promise<number> {

@@ -7,8 +7,8 @@ import { execa } from "execa";
 import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
 
 /**
- * Short runs with random faults, each with a seed of its own. None may leave a process, a folder or a fault behind, hang, or
- * be unknown without a reason. Prints each run that does, with the command that does it again.
+ * Performs short runs with random faults, each with its own seed. A run must not leave a process, folder or fault behind, hang, or be
+ * UNKNOWN without a reason. Prints each run that does, with the command that reproduces it.
  */
 export async function soakFaults(args: string[]): Promise<number> {
   const { values } = parseArgs({
@@ -76,7 +76,7 @@ function countBy(words: readonly string[]): Record<string, number> {
   return counts;
 }
 
-/** What became of one run, and what must not have been. */
+/** The outcome of one run, and any problems that the soak detected in it. */
 interface SoakOutcome {
   command: string;
   status: string;
@@ -85,11 +85,11 @@ interface SoakOutcome {
   problems: string[];
 }
 
-/** A run of one second takes some seconds with servers, workers and draining; beyond this it hangs. */
+/** A run that exceeds this time counts as hung. A one-second run normally takes a few seconds, including start-up and draining. */
 const HANGS_AFTER_MS = 120_000;
 const bin = resolve("dist/harness/cli/bin.js");
 
-/** Shapes that take turns: where the lock lives, which lock, how jobs are delivered. */
+/** The configurations that the runs cycle through. They vary the topology, the lock and the way jobs are delivered. */
 const shapes: readonly (readonly string[])[] = [
   ["--lock", "set-nx"],
   ["--lock", "set-nx-renewing"],
@@ -173,7 +173,7 @@ function problemsOf(
   return [...wrongCode, ...broken, ...silent, ...groundless];
 }
 
-/** Processes and folders of the run that are still there a moment after its end. */
+/** Lists the run's processes and folders that still exist shortly after it has ended. */
 async function leftBehind(pid: number, temporary: string): Promise<string[]> {
   for (let tries = 0; tries < 20; tries += 1) {
     if (orphansOf(pid).length === 0 && foldersIn(temporary).length === 0) return [];
@@ -183,7 +183,7 @@ async function leftBehind(pid: number, temporary: string): Promise<string[]> {
   return [...processes, ...foldersIn(temporary).map((name) => `folder left: ${name}`)];
 }
 
-/** What others keep there for later is theirs: compiled modules, for one. */
+/** Lists only Holdfast's folders, because other programs keep caches in the temporary folder, such as compiled modules. */
 const foldersIn = (temporary: string) => readdirSync(temporary).filter((name) => name.startsWith("holdfast"));
 
 function orphansOf(harnessPid: number): string[] {

@@ -17,7 +17,7 @@
 // npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
 // npm run soak -- schedulers [NAME ...]
 // npm run soak -- compare [--only PATTERN] [--duration TIME] [--seed N] [--out FOLDER] [--bin PATH]
-// Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
+// Soaks are long runs that look for problems a test cannot find. Each is described in its own file, and exits with 1 on failure.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
 import { soakBridged } from "./bridged.ts";

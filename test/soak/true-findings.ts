@@ -1,4 +1,4 @@
-/** What is true of a sound lock in a scenario, also on a quiet machine. */
+/** Findings that are expected for a correct lock in a scenario, even on an idle machine. */
 interface TrueFindings {
   scenarios: readonly string[];
   locks: readonly string[];
@@ -114,7 +114,7 @@ const trueFindings: readonly TrueFindings[] = [
   },
 ];
 
-/** Why this finding is true of the lock in this scenario; undefined: it is a false accusation. */
+/** Returns why the finding is expected for this lock and scenario, or undefined if it is a false positive. */
 export function whyTrue(found: { lock: string; scenario: string; check: string }): string | undefined {
   return trueFindings.find(
     ({ scenarios, locks, checks }) =>

@@ -10,17 +10,17 @@ import { bundleProgram } from "../bundle.ts";
 
 const SCHEDULES_EACH = 25_000;
 
-/** What a program says of some schedules that it has played. */
+/** The result that play-schedules.ts prints for one batch of schedules. */
 export interface PlayedPart {
   played: number;
   found: { tag: string; message: string; schedule: Schedule }[];
-  /** Of all events, with their times. */
+  /** A hash of all events, including their times. */
   hash: string;
 }
 
 /**
- * Plays a correct lock in virtual time, and prints every finding: there must be none. With `--twice`, each schedule is also played in a second
- * process, and all events must be the same. `--node` names another Node for this process.
+ * Tests a correct lock in virtual time, and prints every finding. There must be none. With `--twice`, each schedule also runs in a second
+ * process and must produce the same events. `--node` selects a different Node executable for the second process.
  */
 export async function soakVirtual(args: string[]): Promise<number> {
   const { values } = parseArgs({

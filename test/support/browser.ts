@@ -9,13 +9,13 @@ const places = [
   "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
 ];
 
-/** The Chromium of this machine, if it has one. */
+/** The path of the installed Chromium, or undefined if there is none. */
 export const chromiumPath = places.find((place) => place !== undefined && existsSync(place));
 
 export const withoutBrowser =
   chromiumPath === undefined ? " (skipped: no Chromium; apt-get install chromium, or name it in HARNESS_CHROMIUM)" : "";
 
-/** A browser that talks to nobody. */
+/** Launches Chromium with its background network traffic disabled. */
 export function launchBrowser(): Promise<Browser> {
   if (chromiumPath === undefined) throw new Error(`No browser${withoutBrowser}`);
   const quiet = [

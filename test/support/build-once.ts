@@ -1,6 +1,6 @@
 import { execa } from "execa";
 
-/** The end-to-end tests drive the built command: build it once, before the first of them, unless it is built already. */
+/** Builds the CLI once before the end-to-end tests, which run the build. A build of the same sources is reused. */
 export async function setup(): Promise<void> {
   if (process.env.HOLDFAST_SKIP_BUILD === "1") return;
   await execa("node", ["build.mjs", "--prepare"], { stdio: ["ignore", "ignore", "inherit"] });

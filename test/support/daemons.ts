@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { onTestFinished } from "vitest";
 import { type ProcessIdentity, parseProcStat, signalProcess } from "../../harness/core/supervisor/process-identity.ts";
 
-/** Code for a user's module. It starts a child and a daemon without an environment, and notes both in the file. */
+/** Returns code for a user's module that starts a child process and a daemon with an empty environment, and records both in `file`. */
 export const startChildren = (file: string): string => `
 for (const options of [{}, { detached: true, env: {} }]) {
   const fs = process.getBuiltinModule("fs");
@@ -10,7 +10,7 @@ for (const options of [{}, { detached: true, env: {} }]) {
   fs.appendFileSync(${JSON.stringify(file)}, fs.readFileSync("/proc/" + pid + "/stat"));
 }`;
 
-/** The processes that `startChildren` has noted. They end with the test. */
+/** Returns the processes that `startChildren` recorded. They are killed when the test ends. */
 export function childrenIn(file: string): ProcessIdentity[] {
   const stats = readFileSync(file, "utf8").trim().split("\n");
   const children = stats.map((stat) => ({ pid: Number.parseInt(stat, 10), startTime: parseProcStat(stat)!.startTime }));

@@ -1,4 +1,4 @@
-// Importing this gives the tests of a file one Redis, emptied before each of them.
+// Importing this module gives a test file one Redis server, which is emptied before each test.
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -54,7 +54,7 @@ export const systemOf = (
   network,
 });
 
-/** Injects a fault; healed at the end of the test at the latest, so that one failure does not become many. */
+/** Injects a fault. It is healed by the end of the test at the latest, so that one failing test does not cause others to fail. */
 export async function inject(
   name: string,
   parameters: FaultParameters = {},
@@ -81,7 +81,7 @@ export async function inject(
   return { heal };
 }
 
-/** What becomes of a command within a moment: its reply, its error, or nothing. */
+/** Resolves with a command's reply or error message, or with "no answer" if neither arrives within `withinMs`. */
 export async function fate(command: Promise<unknown>, withinMs = 150): Promise<string> {
   const nothing = new Promise<string>((resolve) => setTimeout(() => resolve("no answer"), withinMs));
   return Promise.race([command.then(String, (error: Error) => error.message), nothing]);

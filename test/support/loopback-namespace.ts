@@ -3,8 +3,8 @@ import { execFileSync } from "node:child_process";
 const isRoot = process.getuid?.() === 0;
 
 /**
- * Prefix this to a command to run it in a network whose only loopback address is 127.0.0.1, as on macOS.
- * An ordinary user needs a user namespace for that, whose capabilities the command does not inherit.
+ * A command prefix that runs the command in a network namespace whose only loopback address is 127.0.0.1, as on macOS.
+ * A non-root user also needs a user namespace. The command does not inherit that namespace's capabilities.
  */
 export const alone = [
   "unshare",

@@ -71,7 +71,7 @@ export function useReportPages() {
 
   const close = (page: Page) => page.context().close();
 
-  /** Unfolds the page, and asks axe about its accessibility. */
+  /** Expands every section of the page, and runs axe's accessibility checks on it. */
   async function findSeriousFaults(page: Page): Promise<string[]> {
     await page.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = true })");
     await page.evaluate(axe);

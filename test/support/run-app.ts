@@ -5,17 +5,17 @@ import { afterAll, expect } from "vitest";
 import { appResultSchema } from "../../harness/results/app-schema.ts";
 import { leftoversOf, startHarness } from "./run-harness.ts";
 
-/** The tests of a file run at the same time, and have it together. */
+/** The working folder that the concurrent tests of a file share. */
 export const home = mkdtempSync(join(tmpdir(), "holdfast-e2e-app-"));
 afterAll(() => rmSync(home, { recursive: true, force: true }));
 
 export const fixture = (name: string) => resolve("test/fixtures/app", name);
 export const enqueue = `node ${fixture("enqueue.mjs")}`;
 export const sent = ["--effect", "sent invoice (\\S+)"];
-/** For a program that is stuck on any machine. Otherwise an overloaded one makes the verdict UNKNOWN. */
+/** Flags for a program that hangs on any machine. Without them, an overloaded machine makes the verdict UNKNOWN. */
 export const blamesProgram = ["--assume", "no-machine-stalls"];
 
-/** Runs `harness app` on a program and reads its result. It leaves port 6379 alone. */
+/** Runs `harness app` on a program and reads its result. By default, it listens on a free port instead of 6379. */
 export async function runApp(options: readonly string[], program: readonly string[]) {
   const listen = options.includes("--listen") ? [] : ["--listen", "0"];
   const run = startHarness(["app", "--json", "--quiet", ...listen, ...options, "--", ...program], home);

@@ -10,14 +10,14 @@ export const bin = resolve("dist/harness/cli/bin.js");
 /** Keeps a run of `harness lock` short, for tests that look only at its rounds. */
 export const ROUNDS_ONLY = "--skip-tests=plain-handler,trials,search,benchmarks";
 
-/** A folder for one test, removed at its end. */
+/** Creates a temporary folder that is removed when the test ends. */
 export function folderForTest(): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-e2e-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
 }
 
-/** Starts `harness` with the given arguments in a folder of its own. */
+/** Starts `harness` with the given arguments in the folder `cwd`. */
 export function startHarness(args: readonly string[], cwd: string) {
   // On a busy machine, an interrupted run needs more than execa's 5 s to print its results.
   return execa(process.execPath, [bin, ...args], { cwd, reject: false, forceKillAfterDelay: 60_000 });
@@ -30,7 +30,7 @@ export interface LockRun {
   folder: string;
 }
 
-/** Runs `harness lock --json` to its end and parses what it printed. */
+/** Runs `harness lock --json` to completion and parses its output. */
 export async function runLock(args: readonly string[]): Promise<LockRun> {
   const cwd = folderForTest();
   const { exitCode, stdout, stderr } = await startHarness(["lock", "--json", ...args], cwd);
@@ -48,12 +48,12 @@ export const armOf = ({ arms }: LockResult, name: string) => {
   return arm;
 };
 
-/** Processes of a run of the given harness process that are still there, as their command lines. Linux only. */
+/** Returns the command lines of the processes left over from a lock run of the given harness process. */
 export function leftovers(harnessPid: number): string[] {
   return leftoversOf(`lock-${harnessPid}-`);
 }
 
-/** The same of any run whose id begins so. */
+/** Returns the command lines of the processes left over from any run whose ID starts with `runIdStart`. */
 export function leftoversOf(runIdStart: string): string[] {
   if (!existsSync("/proc")) {
     // On macOS, -E appends each process's environment to its command.
@@ -72,7 +72,7 @@ export function leftoversOf(runIdStart: string): string[] {
     });
 }
 
-/** Waits until a fact is there. The test's own time limit ends it. */
+/** Polls until `fact` returns true. It has no timeout of its own, and relies on the test's. */
 export async function until(fact: () => boolean): Promise<void> {
   while (!fact()) await new Promise((resolve_) => setTimeout(resolve_, 20));
 }

@@ -5,8 +5,8 @@ import { afterAll, afterEach } from "vitest";
 import { openCommand, thisPackage } from "../compatibility/package.ts";
 
 /**
- * Lets a file's tests share one process of the command, because loading it takes longer than a short command runs.
- * Its folder is emptied after each test. The process caches modules, so give each test's module its own name.
+ * Lets a file's tests share one CLI process, because loading the CLI takes longer than running a short command.
+ * The working folder is emptied after each test. The process caches modules, so give each test's module a unique name.
  */
 export function shareCommand() {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-shared-"));

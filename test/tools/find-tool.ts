@@ -9,6 +9,6 @@ export function findTool(file: string): string {
   return path;
 }
 
-/** Returns the path of a native addon for this machine. Jest brings it. */
+/** Returns the path of a native addon for the current platform. The addon is installed as a dependency of Jest. */
 export const findAddon = (): string =>
   globSync("watcher-*/watcher.node", { cwd: findTool("@parcel"), absolute: true })[0]!;

@@ -1,4 +1,4 @@
-// Only a module in this folder finds Stryker by its name.
+// Re-exports Stryker, which is installed in test/tools and can be imported by name only from there.
 import { findTool } from "./find-tool.ts";
 
 export const vitestRunner = findTool("@stryker-mutator/vitest-runner/dist/src/index.js");

@@ -1,4 +1,5 @@
-// Like contestant.ts, for an application on Yjs. The bare loop does the same steps, final exchange and checks by hand, in real time.
+// The counterpart of contestant.ts for a Yjs application. The bare loop is a hand-written version of the same steps, final exchange and
+// checks, and runs in real time.
 import { isDeepStrictEqual } from "node:util";
 import type { Doc } from "yjs";
 import type { Picker } from "../../../harness/contracts/replicas.ts";
@@ -14,7 +15,7 @@ import type { PreparedAdapter } from "../../../harness/converge/world/replica.ts
 import { Runner } from "../../../harness/converge/world/runner.ts";
 import type { Batch } from "./contestant.ts";
 
-/** Both contestants run these schedules again and again. */
+/** The number of schedules, which both contestants run repeatedly. */
 const SCHEDULES = 200;
 const [path = "", contestant, events] = process.argv.slice(2);
 const isBare = contestant === "bare loop";
@@ -88,7 +89,7 @@ function runBare(steps: readonly RecordedStep[]): boolean {
     } else if (step.event === "rest") syncToRest();
     else if ("sentIn" in step) {
       flying.delete(step.sentIn);
-      // A message of a sync to rest is not kept, so its duplicate costs the bare loop nothing.
+      // The messages that `syncToRest` sends are not stored, so the bare loop skips a step that duplicates one of them.
       if (step.event !== "drop") sent.get(step.sentIn)?.();
     }
   }

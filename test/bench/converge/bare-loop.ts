@@ -27,8 +27,8 @@ interface Message {
 const IDS = ["fra", "cai", "iad", "gru"];
 
 /**
- * A simple test loop, as somebody would write it by hand. The runner is measured against it. It plays the same schedules on the
- * same replicas, uses the encodings in turn, and compares the replicas after a final exchange. It has no oracles and no coverage.
+ * A simple hand-written test loop, the baseline for the runner's speed. It runs the same schedules on the same replicas, cycles through the
+ * encodings, and compares the replicas after a final exchange. It has no oracles and tracks no coverage.
  */
 export class BareLoop {
   private readonly adapter: CrdtAdapter;
@@ -54,7 +54,7 @@ export class BareLoop {
     this.usesVersions = adapter.encodings.some(({ kind }) => kind === "delta");
   }
 
-  /** Whether all replicas are equal at the end. */
+  /** Runs a schedule, and returns whether all replicas are equal at the end. */
   run(schedule: Int32Array): boolean {
     const { adapter, regions, wallMs } = this;
     const { templates } = this.pool(Math.abs(schedule[HEAD.pool]!));
@@ -142,7 +142,7 @@ export class BareLoop {
     if (replica.apply(operation) === undefined) this.own[region]!++;
   }
 
-  /** The first region from this one on that has done nothing since its backup comes back from it. */
+  /** Restores one region from its backup: the first one, starting at `first`, that has made no change since the backup. */
   private restore(first: number): void {
     const { adapter, regions, versions } = this;
     for (let step = 0; step < regions; step++) {
@@ -192,7 +192,7 @@ export class BareLoop {
     return message;
   }
 
-  /** Each replica first writes its messages for all others. Then the replicas receive them. */
+  /** Exchanges state between all replicas. Every message is encoded before any is delivered. */
   private exchange(encoding: number): void {
     const { adapter, regions } = this;
     const name = this.stateEncodings[encoding]!;
@@ -238,7 +238,7 @@ export class BareLoop {
 const shownItems = (replica: Replica, field: string): ArrayLike<unknown> =>
   (replica.value() as Record<string, ArrayLike<unknown> | undefined>)[field] ?? "";
 
-/** What is moved or erased: an item of a list, or a node of a tree, which is shown with its parent. */
+/** Returns the target of a move or an erase. A tree node is listed together with its parent, so only the node is returned. */
 function valueToMove(type: string, kind: OperationKind, item: unknown): unknown {
   if (kind !== "move" && kind !== "erase") return undefined;
   return type === "tree" ? (item as [string, string])[0] : item;

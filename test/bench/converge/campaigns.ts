@@ -9,16 +9,16 @@ import { type Benchmark, type Figure, median } from "../figure.ts";
 import { isShort, sized } from "../size.ts";
 import type { Shrunk } from "./shrink-program.ts";
 
-/** The speed of a virtual machine changes by a third from one second to the next. In short turns, this hits all sides alike. */
+/** A virtual machine's speed varies by a third from one second to the next. Short time slices expose all sides to this equally. */
 const TURN_MS = 250;
 const SECONDS_EACH = 35;
-/** In the first seconds, the compiler also runs. With one thread it has a core for itself. */
+/** The JIT compiler is still busy in the first seconds, and a single-threaded campaign leaves it a core of its own. */
 const WARM_UP_SECONDS = 5;
 
 const YJS_APPLICATION = "./test/fixtures/converge/apps/board.mjs";
 const YJS_DEVICES = "./test/fixtures/converge/devices/board.mjs";
 
-/** A built checkout to compare with. */
+/** The path of a built checkout to use as the baseline. */
 const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 export const convergeEvents: Benchmark = {
@@ -107,7 +107,7 @@ export const convergeThreads: Benchmark = {
 
 async function schedulesInTurns(secondsEach: number) {
   const sides = [[campaign("1")], [campaign("2")], [campaign("1"), campaign("1")]];
-  // A short campaign ends by itself, because on a busy machine a short turn might end before its first schedule.
+  // With `--short`, campaigns run to completion, because on a busy machine a time slice might end before the first schedule.
   if (!isShort) await runInTurns(sides, secondsEach);
   const [one, threads, processes] = (await Promise.all(sides.map(schedulesOf))) as [number, number, number];
   return { one, threads, processes };
@@ -126,10 +126,10 @@ async function runInTurns(sides: readonly Campaign[][], secondsEach: number): Pr
   signal(sides.flat(), "SIGCONT");
 }
 
-/** A full campaign runs until it is interrupted. */
+/** Without `--short`, a campaign runs until the benchmark interrupts it. */
 const LENGTH = sized(["--time", "10m"], ["--schedules", "50"]);
 
-/** Only SIGKILL ends a stopped process, should the benchmark end first. */
+/** Starts a campaign. If the benchmark exits first, the campaign may be suspended, and only SIGKILL ends a suspended process. */
 const campaign = (threads: string) =>
   execa(process.execPath, commandOf(...LENGTH, "--seed", "1", "--ops", "20", "--threads", threads), {
     reject: false,
@@ -144,7 +144,7 @@ function signal(campaigns: readonly Campaign[], name: NodeJS.Signals): void {
 
 async function schedulesOf(campaigns: readonly Campaign[]): Promise<number> {
   const ended = await Promise.all(campaigns);
-  // On a busy machine, the warm-up can end before a campaign has begun. Then it has run no schedule.
+  // On a busy machine, the warm-up can end before a campaign has started. Such a campaign has run no schedules and has no output.
   const begun = ended.filter(
     ({ stdout, signal, exitCode }) => stdout !== "" || (signal !== "SIGINT" && exitCode !== 130),
   );
@@ -244,7 +244,7 @@ export const convergeMemory: Benchmark = {
   },
 };
 
-/** The slope of the straight line that fits the values best, per step. */
+/** Returns the slope of the least-squares line through the values, per step. */
 function slope(values: readonly number[]): number {
   const middle = (values.length - 1) / 2;
   const mean = values.reduce((sum, value) => sum + value, 0) / values.length;

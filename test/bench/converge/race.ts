@@ -11,23 +11,23 @@ export interface Race {
   module: string;
   contestants: readonly Contestant[];
   events: number;
-  /** Time of the race without its warm-up. */
+  /** The duration of the race, excluding the warm-up. */
   durationMs: number;
 }
 
-/** Schedules a second of processor time, and the ratio to the first contestant: medians over the rounds. */
+/** A contestant's schedules per second of CPU time, and its ratio to the first contestant. Both are medians over the rounds. */
 export interface Place {
   perSecond: number;
   ratio: number;
 }
 
 const ROUND_MS = 150;
-/** This part of a race does not count, because the compiler still runs. */
+/** The fraction of a race that is discarded as warm-up, because the JIT compiler is still optimising. */
 const WARM_UP = 0.3;
 
 /**
- * Lets contestants run the same schedules in turns, one at a time. Each has its own process. So other programs on the machine
- * slow all contestants equally.
+ * Runs the same schedules on each contestant, in separate processes. The runs are interleaved, so that other load on the machine slows all
+ * contestants equally.
  */
 export async function race({ module, contestants, events, durationMs }: Race): Promise<Record<Contestant, Place>> {
   const isApplication = isAbsolute(module);

@@ -4,7 +4,7 @@ import { type Race, race } from "./race.ts";
 
 const EVENTS = 20;
 
-/** The runner with its oracles against a loop that only compares values at the end, on the reference document. */
+/** Compares the runner and its oracles with a loop that checks only the final values, on the reference document. */
 export const convergeRunner: Benchmark = {
   name: "converge: document",
   method: `Schedules of ${EVENTS} events on 3 replicas, in one thread, by CPU time. The bare loop runs the same schedules and only compares the final values`,
@@ -22,7 +22,7 @@ export const convergeRunner: Benchmark = {
   },
 };
 
-/** The libraries in the default tiers. */
+/** Benchmarks the CRDT libraries of the default tiers. */
 export const convergeLibraries: Benchmark = {
   name: "converge: libraries",
   method:

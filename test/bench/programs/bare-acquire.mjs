@@ -1,4 +1,4 @@
-// Acquires and releases free keys at a fixed rate, and prints each acquire's latency in ns.
+// Acquires and releases uncontended locks at a fixed rate, and prints each acquire's latency in ns.
 // Arguments: PORT START_MS PER_SECOND SECONDS. It warms up until shortly before START_MS.
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,5 +1,5 @@
-// The peer of the worker-kill benchmark: a minimal crash test that finds only lost jobs, and only on Redis.
-// It saves the data after each change before the effect, and restarts Redis and a worker from each state at later and later times.
+// The baseline for the worker-kill benchmark: a minimal crash test that detects only lost jobs, and supports only Redis.
+// It takes a snapshot after each write before the job's effect, then restarts Redis and a worker from each one with the clock advanced.
 // Usage: SERVER_PORT=N RELAY_PORT=N LIBFAKETIME=path/to/libfaketime.so node crash-states.mjs 'COMMAND THAT ADDS A JOB' 'WORKER' 'TEXT OF THE EFFECT'
 import { execSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -58,7 +58,7 @@ async function connected() {
   while (!/connected_clients:([2-9]|\d\d)/.test(redis("info clients"))) await sleep(100);
 }
 
-/** Resolves with a file for each state that the data had between the adding of the job and its effect. */
+/** Resolves with a snapshot file for each state of the Redis data between the enqueueing of the job and its effect. */
 async function recordStates() {
   const stopRedis = await startRedis(0);
   const states = [];

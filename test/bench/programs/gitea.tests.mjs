@@ -1,4 +1,4 @@
-// Stands for API tests of Gitea: it writes comments, and reads each one. It stores its own time in the file that it is given.
+// Imitates API tests for Gitea: it writes comments and reads each one back. It saves its duration to the given file.
 import { writeFileSync } from "node:fs";
 import scenario from "./gitea.scenario.mjs";
 

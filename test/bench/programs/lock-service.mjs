@@ -1,4 +1,4 @@
-// A lock as a NestJS application has it: a class with an injected client and a logger.
+// A lock in the style of a NestJS service: a class with an injected client and a logger.
 import { randomUUID } from "node:crypto";
 import { Logger } from "@nestjs/common";
 

@@ -1,4 +1,4 @@
-// The simplest proxy in Node: it writes the data of each socket to the other. Argument: the port of the server. Prints its own port.
+// A minimal TCP proxy that forwards data in both directions. Argument: the upstream port. Prints the port that it listens on.
 import { connect, createServer } from "node:net";
 
 const upstreamPort = Number(process.argv[2]);

@@ -1,4 +1,4 @@
-// Runs one workload on the engine and the Redis model alone, and prints the processor time of one unit of its work, in ms.
+// Runs one workload on just the virtual-time engine and the Redis model, and prints the CPU time per unit of work in ms.
 // Usage: virtual-time.mjs jobs|schedules|bullmq COUNT [COUNT_BEFORE]
 import { deepStrictEqual, strictEqual } from "node:assert";
 import { randomUUID } from "node:crypto";

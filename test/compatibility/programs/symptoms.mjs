@@ -1,4 +1,4 @@
-// Counts once under a lease, and tells each sign of trouble that it notices.
+// Increments a counter once under a lease, and reports every symptom of a fault that it observes.
 import { Redis } from "ioredis";
 
 const LEASE_MS = 1_000;

@@ -1,4 +1,4 @@
-// Each export forbids one symptom. The message lists all symptoms, so it changes if a fault comes to mean something else.
+// Each export forbids one symptom. The failure message lists all symptoms, so it changes if a fault's behaviour changes.
 import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 import { Redis } from "ioredis";

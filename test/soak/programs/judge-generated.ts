@@ -17,12 +17,12 @@ const [json = "", seed, count] = process.argv.slice(2);
 const subject = JSON.parse(json);
 const play = createSchedulePlayer(subject);
 
-/** Of the aimed schedules, and of random ones, a sound lock gets this many each. */
+/** A correct lock is tested with this many targeted schedules, and with the same number of random ones. */
 const SAMPLE = 2;
 
 const drawn = new Set<string>();
 
-/** Another recipe than all before, as long as one is easily found. */
+/** Draws a recipe that has not been used yet. Accepts a duplicate after `tries` retries. */
 function newRecipe(random: RandomStream, mistake: Recipe["mistake"], tries = 50): Recipe {
   const recipe = drawRecipe(random, mistake);
   if (drawn.has(JSON.stringify(recipe)) && tries > 0) return newRecipe(random, mistake, tries - 1);
@@ -30,14 +30,17 @@ function newRecipe(random: RandomStream, mistake: Recipe["mistake"], tries = 50)
   return recipe;
 }
 
-/** A search runs all aimed schedules, so their order decides nothing. Those that have shown a mistake before come first. */
+/**
+ * The targeted schedules that have already exposed a bug. They run first to save time. The order cannot affect the result, because a real
+ * search runs all targeted schedules.
+ */
 const successful = new Set<string>();
 const nameOf = (mistake: string, { faults, workers, ttlMs }: Schedule) =>
   JSON.stringify([mistake, faults, workers, ttlMs]);
 
 /**
- * Even numbers are sound locks. The odd ones have each mistake in turn. A broken lock gets one aimed schedule by chance, in which no
- * cause may be false either, and then the others until its property is violated.
+ * Even numbers generate correct locks, and odd numbers cycle through the bugs. A broken lock first runs one randomly chosen targeted
+ * schedule, which is also checked for wrongly stated causes. It then runs targeted schedules until the expected property is violated.
  */
 async function judgeGenerated(number: number): Promise<Answer> {
   const random = randomStream(Number(seed), "generated", number);

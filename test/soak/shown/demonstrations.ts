@@ -1,10 +1,10 @@
 /** A fault, and a run in which its effect can be seen. */
 export interface Demonstration {
-  /** The row of the list of faults: a name, or a way of it. */
+  /** The row in the list of faults: a fault's name, or one of its variants. */
   fault: string;
-  /** The text for `--faults`. */
+  /** The value of `--faults`. */
   plan: string;
-  /** What else the run needs; it wins over the usual. */
+  /** Additional options for the run, which override the defaults. */
   options?: readonly string[];
 }
 
@@ -12,7 +12,7 @@ const timeout = ["--command-timeout", "150ms"];
 const replicated = ["--topology", "replicated"];
 const longJobs = ["--job-time", "constant(1500ms)", "--ttl", "10s", "--visibility", "400ms", "--concurrency", "64"];
 
-/** client:1 reaches the nodes 1, 2, 3 and client:2 the nodes 3, 4, 5, so that node:3 decides. */
+/** client:1 can reach nodes 1, 2 and 3, and client:2 can reach nodes 3, 4 and 5, so node:3 decides who has a majority. */
 const split = "partition(a=client:1, b=node:4+node:5), partition(a=client:2, b=node:1+node:2)";
 const twoMajorities = [
   ...["--topology", "redlock", "--lock", "redlock", "--keys", "1", "--ttl", "10s", "--on-skip", "drop"],
@@ -20,7 +20,7 @@ const twoMajorities = [
 ];
 const sentinel = ["--topology", "sentinel", "--rate", "300"];
 
-/** One for each fault and way of it, in the order of the list. */
+/** One demonstration for each fault and variant, in the order of the list of faults. */
 export const demonstrations: readonly Demonstration[] = [
   { fault: "latency", plan: "latency(base=5ms, at=1s)" },
   { fault: "jitter", plan: "jitter(base=2ms, p99=20ms, at=1s)" },
@@ -115,7 +115,7 @@ export const usual = [
   ...["--ack", "after", "--seed", "1"],
 ];
 
-/** The words of the command, options that are given twice only as they win. */
+/** Builds the arguments of a demonstration's command. If an option is given twice, only the overriding value is kept. */
 export function commandOf({ plan, options = [] }: Demonstration): string[] {
   const merged = new Map<string, string>();
   for (const words of [usual, options]) {

@@ -1,4 +1,4 @@
-// npm run faults:shown [-- FAULT...]: runs a command for every fault, and prints what was seen.
+// npm run faults:shown [-- FAULT...]: runs a demonstration of every fault, and prints its observed effect.
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";

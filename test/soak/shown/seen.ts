@@ -10,7 +10,7 @@ interface Acquire {
   error?: string;
 }
 
-/** What a run shows of its fault in the lock's arm, against the time before it, in a sentence. */
+/** Describes in one sentence how the fault affected the lock's arm, compared with the time before the fault. */
 export function whatWasSeen(result: LockResult, history: readonly HistoryEvent[]): string {
   const arm = result.arms.find(({ role }) => role === "lock")?.name ?? "";
   const events = history.filter((event) => event.arm === arm);
@@ -59,7 +59,7 @@ function latencies(before: readonly Acquire[], during: readonly Acquire[]): stri
   return `acquire ${usual}, ${ms(median(during))} in it, the longest ${ms(longest.tookMs)} (worker ${longest.worker})`;
 }
 
-/** How long each worker got no job, where that was much longer than for a job to come. */
+/** Describes each worker's longest gap between jobs during the fault, if it is much longer than usual. */
 function silences(events: readonly HistoryEvent[], loadStartNs: number, startMs: number, endMs: number): string[] {
   const workers = [...new Set(events.map(({ worker }) => worker))].filter((worker) => worker > 0).sort();
   return workers.flatMap((worker) => {
@@ -75,7 +75,7 @@ function silences(events: readonly HistoryEvent[], loadStartNs: number, startMs:
   });
 }
 
-/** Several times what usually lies between two jobs of a worker. */
+/** Several times the usual interval between a worker's jobs. */
 const MANY_GAPS_MS = 350;
 
 function outcomes(during: readonly Acquire[]): string[] {
@@ -106,7 +106,7 @@ function processes(events: readonly HistoryEvent[]): string[] {
   return [`worker ${killed.worker} gone${back}`];
 }
 
-/** How far apart the workers' wall clocks were, if they were. */
+/** Describes the skew between the workers' wall clocks, if it exceeds one second. */
 function clocks(events: readonly HistoryEvent[]): string[] {
   const offsets = events.flatMap(({ wallMs, atNs }) => (wallMs === undefined ? [] : [wallMs - atNs / 1e6]));
   if (offsets.length === 0) return [];
@@ -114,7 +114,7 @@ function clocks(events: readonly HistoryEvent[]): string[] {
   return spread > 1_000 ? [`wall clocks of the workers ${ms(spread)} apart`] : [];
 }
 
-/** Commands that the server saw more often than they were asked for. */
+/** Reports whether the server received far more SET commands than there were acquire calls. */
 function commandsSeen(events: readonly HistoryEvent[], loadStartNs: number, startMs: number): string[] {
   const sinceNs = loadStartNs + startMs * 1e6;
   const asked = events.filter(({ op, phase, atNs }) => op === "acquire" && phase === "invoke" && atNs > sinceNs).length;

@@ -1,8 +1,9 @@
-// How deep the search of a simulation looks: for each pair of depth/pairs.cjs, how many seeds find the bug with the default options.
-// The seeds of a pair share one process. Each is charged what that process took for as many schedules when it was new, so it gets the
-// schedules that the command would get. `--bin` names bin/harness.js of another built checkout; 0.2.0 starts new processes
-// for each seed. `--fixed` searches the fixed versions. `--schedules` replaces the time, and `--shards` splits them. The shards run one after
-// another until one finds the bug, and the figures are those of that shard.
+// Measures the depth of the simulation search: for each pair in depth/pairs.cjs, how many seeds find the bug with the default options.
+// The seeds of a pair share one process. Each seed is charged the CPU time that the process needed for the same number of schedules after
+// it started, so the seed runs as many schedules as the command would.
+// `--bin` is the bin/harness.js of another built checkout. Version 0.2.0 starts new processes for each seed.
+// `--fixed` searches the fixed versions. `--schedules` replaces the time limit, and `--shards` splits the schedules. The shards run
+// sequentially until one finds the bug, and the figures are those of that shard.
 
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
@@ -13,7 +14,7 @@ import { MIN_SCHEDULES } from "../../../harness/search/minimum-depth.ts";
 import { medianOf } from "../../../harness/statistics/significance.ts";
 
 const DEFAULT_TIME_MS = 10_000;
-/** Of the seeds, this share must find a bug of up to so many faults. */
+/** At least `share` of the seeds must find any bug that needs at most `faults` faults. */
 const GOAL = { share: 0.9, faults: 3 };
 const FILE = resolve("test/soak/simulations/depth/pairs.sim.cjs");
 const pairs: Record<string, { needs: number }> = createRequire(FILE)("./pairs.cjs");
@@ -76,7 +77,7 @@ function printRow(name: string, ...cells: unknown[]): void {
   console.log(name.padEnd(22) + cells.map((cell) => String(cell).padStart(11)).join(""));
 }
 
-/** Runs the search of a checkout, from its source, on the process that it has built. */
+/** Runs a checkout's search once per seed. The search is loaded from source, and uses the checkout's built simulation process. */
 async function searchSeeds(
   checkout: string,
   member: string,

@@ -15,7 +15,7 @@ export async function harness(args: readonly string[], cwd = "."): Promise<Simul
   return simulationResultSchema.parse(JSON.parse(stdout));
 }
 
-/** Whether the counterexample of a result happens on real processes, too. */
+/** Returns whether a result's counterexample also reproduces on real processes. */
 export async function happensForReal({ id }: SimulationResult, cwd = "."): Promise<boolean> {
   return (await harness(["replay", resolve(RESULTS, id), "--real"], cwd)).status === "failed";
 }

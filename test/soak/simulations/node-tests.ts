@@ -1,4 +1,4 @@
-// Node's own tests of net, http, timers and module, each as a process of a simulation. They measure how well virtual time imitates Node.
+// Runs Node's own net, http, timers and module tests as simulated processes, to measure how faithfully virtual time imitates Node.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { getDefaultAutoSelectFamilyAttemptTimeout } from "node:net";
 import { join, resolve } from "node:path";
@@ -12,18 +12,18 @@ import { RESULTS } from "./explore.ts";
 const GOAL = 0.9;
 const SUBJECT = /^test-(net|http|timers|module)(-.*)?\.js$/;
 
-/** The tests that are left out, by what their text has. */
+/** Maps each reason for skipping a test to a pattern that matches the test's source. */
 const NOT_CHOSEN: Readonly<Record<string, RegExp>> = {
   "look into Node, or need a flag": /\/\/ Flags:|['"]internal\/|process\.binding|internalBinding|\._handle\b/,
   "use what a simulation refuses":
     /require\(['"](node:)?(child_process|cluster|worker_threads|dgram|tls|https|http2)['"]\)/,
 };
 
-/** Such a test changes a module of Node, which all schedules of a process share. So the next test gets a new process. */
+/** Matches a test that modifies a Node module. All schedules in a process share those modules, so the next test gets a new process. */
 const CHANGES_NODE =
   /\.prototype\b|\b(net|http|Module|EventEmitter|events|fs|Date|global|process|console|require)\.[\w.]+ = |setDefault|domain|PerformanceObserver|createHook|diagnostics_channel|freeze|delete global/;
 
-/** Has the path of the test that the simulation runs next. */
+/** The file that holds the path of the next test for the simulation to run. */
 const NEXT = resolve(RESULTS, "next-node-test.txt");
 
 const SIMULATION = `import { readFileSync } from "node:fs";
@@ -38,11 +38,11 @@ export default defineSimulation(async (sim) => {
   if (sim.exits.length === 0) throw new Error("It does not end.");
 });`;
 
-/** The tests of the Node that runs this. */
+/** Fetches the test suite of the running Node version. */
 async function fetchTests(): Promise<string> {
   const folder = resolve(RESULTS, `node-${process.version}`);
   if (existsSync(join(folder, "test/parallel"))) return folder;
-  // An interrupted fetch may have left the folder, and git would refuse it.
+  // An interrupted fetch may have left the folder behind, and git refuses to clone into a non-empty folder.
   rmSync(folder, { recursive: true, force: true });
   const options = ["--depth=1", "--filter=blob:none", "--sparse", `--branch=${process.version}`];
   await execa("git", ["clone", ...options, "https://github.com/nodejs/node", folder]);
@@ -62,14 +62,14 @@ function chooseTests(folder: string, only: readonly string[]): string[] {
   return files;
 }
 
-/** Undefined: the test passes. */
+/** Runs one test, and returns why it failed, or undefined if it passed. */
 async function findFailure(simulating: SimulationProcess, test: string): Promise<string | undefined> {
   writeFileSync(NEXT, test);
   const { violation, gap } = await simulating.run({ schedule: { seed: 1, faults: [] }, mostCpuMs: 10_000 });
   return gap ?? (violation && `${violation.message} ${violation.place?.replace(/.*\//, "") ?? ""}`);
 }
 
-/** `--from` names a checkout of Node, and words choose the tests whose names have them. */
+/** `--from` is the path of a Node checkout. Positional arguments select the tests whose names contain them. */
 export async function soakNodeTests(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
     args,

@@ -11,7 +11,7 @@ interface Bug {
   affected: string;
   fixed?: string;
   beside: readonly string[];
-  /** A folder with a `sim.mjs` of its own. Otherwise `recovers.sim.mjs` runs `NAME.cjs`. */
+  /** The folder of a simulation specific to this bug, which contains `sim.mjs`. By default, `recovers.sim.mjs` runs `NAME.cjs`. */
   simulation?: string;
 }
 
@@ -69,7 +69,7 @@ async function projectWith({ name, beside, simulation }: Bug, version: string): 
   }
   if (existsSync(join(folder, "node_modules", name))) return folder;
   writeFileSync(join(folder, "package.json"), '{ "private": true }');
-  // Without --before, an old package would get its dependencies with later fixes.
+  // Without --before, an old package would be installed with newer dependencies that contain later fixes.
   const published = JSON.parse((await execa("npm", ["view", name, "time", "--json"])).stdout)[version];
   const before = new Date(Date.parse(published) + 3_600_000).toISOString();
   const flags = ["--ignore-scripts", "--legacy-peer-deps", "--omit=optional", "--no-audit", `--before=${before}`];

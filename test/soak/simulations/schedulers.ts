@@ -14,7 +14,7 @@ const SEARCH = [
   ...["--only-faults", "worker-kill,worker-terminate,worker-clock"],
 ];
 
-/** Prints the findings and limits behind the table of docs/guides/scheduled-jobs.md. */
+/** Prints each scheduler's findings and what it does not guarantee. This is the source of the table in docs/guides/scheduled-jobs.md. */
 export async function soakSchedulers(only: string[]): Promise<number> {
   const folder = join(RESULTS, "schedulers");
   cpSync("test/soak/programs/schedulers", folder, { recursive: true });

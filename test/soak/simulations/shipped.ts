@@ -14,8 +14,9 @@ import { happensForReal, harness } from "./explore.ts";
 const count = (byDefault: number) => ({ type: "string", default: String(byDefault) }) as const;
 
 /**
- * The shipped simulations. Each broken version must be found with each seed, with at most two faults. 90 % of the findings must happen on
- * real processes. Each correct version must pass, and give the same bytes in two processes. A count of 0 leaves a part out.
+ * Checks the built-in simulations. Every seed must find the bug in each broken version, with at most two faults, and 90% of the findings
+ * must reproduce on real processes. Each correct version must pass, and give byte-identical results in two processes. A count of 0 skips
+ * that part.
  */
 export async function soakShipped(args: string[]): Promise<number> {
   const options = { seeds: count(20), real: count(20), schedules: count(10_000), twice: count(1_000) };
@@ -62,11 +63,11 @@ export async function soakShipped(args: string[]): Promise<number> {
 
 const digestOf = (texts: readonly string[]) => createHash("sha256").update(texts.join()).digest("hex").slice(0, 16);
 
-/** A hash of every command, reply and output of the first schedules of a search, with their times. It is the same on every machine. */
+/** Hashes every command, reply and output of a search's first schedules, with their times. The hash is the same on every machine. */
 async function hashOfSchedules(name: string, schedules: number): Promise<string> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
-    // BullMQ sends the stack of a failed job to Redis, with the paths of this checkout.
+    // Stack traces are disabled, because BullMQ sends a failed job's stack to Redis, and it contains the checkout's paths.
     execArgv: [...SHORT_RUN_V8_FLAGS, "--stack-trace-limit=0"],
   });
   const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });

@@ -1,5 +1,5 @@
-// Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
-// line for each lock.
+// Searches several locks for bugs as `harness explore` does, but sequentially in one process. Prints a line for each lock.
+// Usage: node search-locks.mjs SUBJECTS, where SUBJECTS is JSON.
 
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import { oneAtATime } from "../../../harness/simulation/process/one-at-a-time.ts";

@@ -12,13 +12,13 @@ import { findRedis } from "../../../harness/redis/find.ts";
 
 export interface ProxiedRedis {
   proxy: FaultProxy;
-  /** Port of `node:1`, `node:2`, ... past the proxy. */
+  /** The ports of `node:1`, `node:2`, ... that bypass the proxy. */
   directPorts: readonly number[];
-  /** Port of the same through the proxy. */
+  /** The proxy's ports for the same nodes. */
   proxiedPorts: readonly number[];
-  /** A client that comes from this source, through the proxy; it neither reconnects nor sends again. */
+  /** Creates a client that connects through the proxy as `source`. It neither reconnects nor resends commands. */
   client(source: string, options?: ClientOptions & { node?: number }): Redis;
-  /** A client past the proxy. */
+  /** Creates a client that bypasses the proxy. */
   direct(node?: number): Redis;
   raw(source: string, node?: number): Promise<RawClient>;
   startRedis(config?: readonly string[]): Promise<number>;
@@ -28,10 +28,10 @@ export interface ProxiedRedis {
 type ClientOptions = Omit<RedisOptions, "replyMapping">;
 
 const hasSourceAddresses = await canBindAddresses([sourceAddress("client:1")]);
-/** macOS has only 127.0.0.1, so the quick tests must not aim a fault at one source. */
+/** Falls back to 127.0.0.1, the only loopback address on macOS. The quick tests therefore must not target a fault at one source. */
 const addressOf = (source: string) => (hasSourceAddresses ? sourceAddress(source) : "127.0.0.1");
 
-/** ioredis has no option for the local address. */
+/** Creates a connector that binds to the source's address, because ioredis has no option for the local address. */
 function connectorFrom(source: string) {
   return class extends AbstractConnector {
     private readonly port: number;
@@ -124,11 +124,11 @@ export async function startProxiedRedis({
   };
 }
 
-/** A bare socket: what exactly arrives, in which pieces, and how it ends. */
+/** A raw TCP client that records the exact chunks that it receives, and how the connection ends. */
 export class RawClient {
   readonly socket: Socket;
   readonly pieces: Buffer[] = [];
-  /** `end`, `ECONNRESET`, ... */
+  /** How the connection ended, such as `end` or `ECONNRESET`. */
   ending: string | undefined;
   private readonly waiters = new Set<() => void>();
 
@@ -178,14 +178,14 @@ export class RawClient {
   }
 }
 
-/** True if the promise is still pending after a time in which everything that can happen at once has happened. */
+/** Returns whether the promise is still pending after `ms`, which is long enough for any undelayed operation to finish. */
 export async function isPending(promise: Promise<unknown>, ms = 150): Promise<boolean> {
   const pending = Symbol("pending");
   const timer = new Promise((resolve) => setTimeout(() => resolve(pending), ms));
   return (await Promise.race([promise.catch(() => undefined), timer])) === pending;
 }
 
-/** Waits for something to become true; the test's own time limit is the limit. */
+/** Polls until the condition is true. It has no timeout of its own, and relies on the test's. */
 export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
   while (!(await condition())) await new Promise((resolve) => setTimeout(resolve, 10));
 }

@@ -13,7 +13,10 @@ export async function startOwner() {
   return { supervisor, signal: new AbortController().signal };
 }
 
-/** The text of a simulation. `connect` gives a client, and `query` the rows of a statement on a new one. @param options as code */
+/**
+ * Returns the source of a simulation. In `body`, `connect` opens a client, and `query` returns a statement's rows using a new client.
+ * @param options the simulation's options, as source code
+ */
 export const simulationWith = (options, body) => `import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 import pg from "pg";
@@ -24,7 +27,7 @@ export default defineSimulation(async (sim) => {
 ${body}
 }, ${options});`;
 
-/** Starts a process for the simulation `a.sim.mjs` of these files, and gives a function that runs a schedule in it. */
+/** Starts a process for the simulation `a.sim.mjs` among `files`, and returns a function that runs a schedule in that process. */
 export async function startSimulation(files, owner, packages = []) {
   const folder = typeof files === "string" ? files : project(files, ["pg", ...packages]);
   const process = startSimulationProcess(
@@ -40,7 +43,7 @@ export async function startSimulation(files, owner, packages = []) {
   return Object.assign(run, { folder });
 }
 
-/** Tries a transaction until it has been committed, and prints how and in which second each try ends. */
+/** A program that retries a transaction until it commits, and prints each attempt's outcome and the second in which it ended. */
 export const PAY = {
   "a.sql": "create table payments (id serial)",
   "pay.mjs": `import pg from "pg";

@@ -9,7 +9,7 @@ import { findTool } from "../../tools/find-tool.ts";
 const TOOLS = ["jest", "mocha", "supertest", "express", "fastify", "@hapi/hapi", "hono"];
 const findPackage = (name) => (TOOLS.includes(name) ? findTool(name) : resolve("node_modules", name));
 
-/** A project of a user with these files, and with Holdfast and the Redis clients installed. */
+/** Creates a user's project with these files, and with Holdfast and the Redis clients installed. */
 export function project(files, packages = []) {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-simulation-")));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
@@ -26,7 +26,7 @@ export function project(files, packages = []) {
   return folder;
 }
 
-/** Stands for a server of the user, which no run may reach. */
+/** Starts a stub of a user's own server, which no run may connect to. */
 export async function usersServer() {
   const seen = { port: 0, connections: 0 };
   const server = createServer((socket) => {
@@ -39,7 +39,7 @@ export async function usersServer() {
   return seen;
 }
 
-/** The text of a simulation with this body. */
+/** Returns the source of a simulation with this body. */
 export const simulationOf = (body, options = {}) => `import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 export default defineSimulation(async (sim) => {
@@ -49,7 +49,7 @@ ${body}
 export const IOREDIS = `import { Redis } from "ioredis";
 const redis = new Redis(process.env.REDIS_URL).on("error", () => {});`;
 
-/** A counter that gets its expiry in a second command, or in the same transaction. */
+/** A counter program. The broken version sets the expiry in a second command, and the fixed version in the same transaction. */
 export const counter = (isFixed) => ({
   "count.mjs": `${IOREDIS}
 ${isFixed ? 'await redis.multi().incr("hits").expire("hits", 60).exec();' : 'if ((await redis.incr("hits")) === 1) await redis.expire("hits", 60);'}

@@ -9,7 +9,7 @@ export async function harness(cwd, ...args) {
 
 export const explore = (cwd, file, ...args) => harness(cwd, "explore", file, "--seed", "1", ...args);
 
-/** Searches a simulation of one program. */
+/** Runs a search on a simulation that spawns the given program. */
 export async function exploreProgram(
   code,
   { options = {}, before = "", after = "", env = {}, args = [], run = "1s" } = {},

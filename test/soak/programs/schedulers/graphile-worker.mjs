@@ -1,4 +1,4 @@
-// Each server has the same crontab, which makes up for the ticks of the last hour.
+// Each server has the same crontab, which backfills the ticks missed in the last hour.
 import { run } from "graphile-worker";
 
 await run({

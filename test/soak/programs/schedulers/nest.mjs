@@ -1,4 +1,4 @@
-// A job of @nestjs/schedule takes a lock, and releases it when it is done. The decorators are called by hand, so that plain Node runs this.
+// A @nestjs/schedule job that holds a lock while it runs. The decorators are called as functions, so that plain Node can run this file.
 import "reflect-metadata";
 import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";

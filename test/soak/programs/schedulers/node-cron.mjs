@@ -1,4 +1,4 @@
-// Each server's node-cron fires, and the first to set the key of the day runs the job.
+// node-cron fires on every server, and the first server to set that day's key runs the job.
 import { Redis } from "ioredis";
 import cron from "node-cron";
 

@@ -1,5 +1,5 @@
-// Small programs, each with a bug that `isBroken` switches on. `needs` is the least number of faults or changed orders that show it.
-// A pair has the `program` of its processes, perhaps a `setup`, and a `check` that says whether all is well after the faults.
+// Small programs, each with a bug that `isBroken` enables. `needs` is the minimum number of faults or reorderings that expose the bug.
+// Each broken/fixed pair has a `program` for its processes, an optional `setup`, and a `check` of the final state after the faults.
 const { once } = require("node:events");
 const { setTimeout: sleep } = require("node:timers/promises");
 
@@ -12,14 +12,14 @@ async function writeNote(redis, isBroken) {
   if (await redis.set("note", 1, "NX")) await redis.expire("note", 3_600);
 }
 
-/** Waits for the reply, and says whether it came after the deadline. */
+/** Waits for the reply, and returns whether it missed the deadline. */
 async function isSlow(reply) {
   const startMs = performance.now();
   await reply;
   return performance.now() - startMs > 200;
 }
 
-/** A job that has ended its worker too often is put aside. The broken version drops it. */
+/** A job that has crashed its worker too often is dead-lettered. The broken version drops it. */
 const deadLetter = (needs) => ({
   needs,
   setup: addJob,
@@ -33,7 +33,7 @@ const deadLetter = (needs) => ({
   },
 });
 
-/** After its last attempt, the broken version acknowledges the job all the same. */
+/** The broken version acknowledges the job even if its last attempt failed. */
 const retries = (needs) => ({
   needs,
   setup: addJob,
@@ -48,7 +48,7 @@ const retries = (needs) => ({
         (reason) => reason,
       );
       if (!error) break;
-      // A refusal is no attempt. Else one spell of OOM would use up all of them.
+      // An error reply does not count as an attempt. Otherwise a single OOM period would use up all attempts.
       if (error.name === "ReplyError") await sleep(100);
       else failures += 1;
       while (redis.status !== "ready") await once(redis, "ready").catch(() => {});
@@ -57,7 +57,7 @@ const retries = (needs) => ({
   },
 });
 
-/** Each process makes a copy. A broken one notes it as made too early, so all of them must fail. */
+/** Each process writes a copy. The broken version marks its copy as written too early, so data is lost only if all processes fail. */
 const copies = (needs) => ({
   needs,
   count: needs,
@@ -69,11 +69,11 @@ const copies = (needs) => ({
   },
 });
 
-/** Each process sends one event. The broken reader goes through the early ones too few times, so it loses one of a reversed order. */
+/** Each process sends one event. The broken reader makes one pass too few, so it loses an event if they arrive in reverse order. */
 const reversedEvents = (needs) => ({
   needs,
   count: needs + 2,
-  // Reconnects would let one outage shuffle all events.
+  // Reconnecting is disabled, because it would let a single outage reorder all events.
   client: { retryStrategy: null },
   check: async (redis) => Number(await redis.get("applied")) === needs + 1,
   async program({ redis, isBroken, index }) {
@@ -93,7 +93,7 @@ const reversedEvents = (needs) => ({
   },
 });
 
-/** Each unclean end leads to a deeper repair, with commands of its own. The deepest one has the gap. */
+/** Each crash triggers the next level of repair, which has its own commands. Only the deepest level has the bug. */
 const repairs = (needs) => ({
   needs,
   check: noteExpires,
@@ -109,7 +109,7 @@ const repairs = (needs) => ({
   },
 });
 
-/** Slow replies in a row open a circuit breaker, which then writes a note. */
+/** Consecutive slow replies open a circuit breaker, which then writes a note. */
 const breaker = (needs) => ({
   needs,
   check: noteExpires,
@@ -121,7 +121,7 @@ const breaker = (needs) => ({
   },
 });
 
-/** Only one start in ten takes the way with the bug. */
+/** Wraps a pair so that only one process start in ten takes the buggy code path. */
 const sampled = (pair) => ({
   ...pair,
   async program(context) {

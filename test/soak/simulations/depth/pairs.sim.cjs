@@ -1,4 +1,4 @@
-// Exports broken_NAME and fixed_NAME for each pair, with underscores in the name.
+// Exports broken_NAME and fixed_NAME for each pair. Hyphens in a pair's name become underscores.
 const assert = require("node:assert/strict");
 const { defineSimulation } = require("holdfast");
 const { Redis } = require("ioredis");

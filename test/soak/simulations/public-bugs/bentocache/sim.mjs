@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 
-// Only delays: every invalidation arrives.
+// The only faults are delays, so every invalidation is delivered.
 export default defineSimulation(
   async (sim) => {
     const [writer, reader] = sim.spawn("./cache.mjs", { count: 2 }).processes;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 
-// Redis keeps the stream under these faults, so no broadcast has to be lost.
+// Redis keeps the stream under these faults, so a correct adapter loses no broadcast.
 export default defineSimulation(
   async (sim) => {
     const [first] = sim.spawn("./server.mjs", { count: 2 }).processes;
