@@ -140,7 +140,7 @@ describe("the installed package", () => {
 const { assertHolds } = require("holdfast/assert");
 import("holdfast").then(async (imported) => {
   const { code } = await imported.runLock({ wrokers: 1 }).catch((error) => error);
-  // For the sake of jest, testRedis exists twice.
+  // The CommonJS entry has its own copy of testRedis, because jest cannot require an ES module.
   const same = Object.keys(imported).every((key) => key === "testRedis" || imported[key] === required[key]);
   console.log(same, typeof required.runLock, typeof assertHolds, code);
 });

@@ -19,7 +19,7 @@ const ROUTES = {
   },
   async "/refused"() {
     await pool.query("select from wallets");
-    // The recorder reads the changes when the service rests, so this lets the test's next statement come first.
+    // Keep the service busy. The recorder reads changes only when it is idle, so the test's next statement runs first.
     setImmediate(() => { for (const endMs = Date.now() + 500; Date.now() < endMs; ); });
     throw new Error("refused");
   },

@@ -30,7 +30,7 @@ const SIMULATION = `import { readFileSync } from "node:fs";
 import { setDefaultAutoSelectFamilyAttemptTimeout } from "node:net";
 import { defineSimulation } from "holdfast";
 export default defineSimulation(async (sim) => {
-  // Each test multiplies this setting of Node by ten, and the schedules of a process share it.
+  // Reset the connection timeout: each Node test multiplies it by ten, and all schedules in a process share it.
   setDefaultAutoSelectFamilyAttemptTimeout(${getDefaultAutoSelectFamilyAttemptTimeout()});
   const env = { NODE_TEST_KNOWN_GLOBALS: "0" };
   sim.spawn(readFileSync(${JSON.stringify(NEXT)}, "utf8"), { name: "test", restart: false, env });
