@@ -59,8 +59,8 @@ test("no such option", async () => {
     expect(exitCode).toBe(0);
     const message = JSON.parse(/# MESSAGE (.*)$/m.exec(stdout)?.[1]?.replaceAll("\\\\", "\\") ?? '""') as string;
     expect(message).toContain("set-nx did not hold");
-    expect(message).toContain("exclusion: expired hold");
-    expect(message).toMatch(/\+\d.* ms +worker \d +is granted the lock/);
+    expect(message.replaceAll(/\s+/g, " ")).toContain("The key expired while one worker was still working");
+    expect(message).toMatch(/\d\.\d+ s +worker \d +is granted the lock +← while the first still holds it/);
     expect(message).toMatch(/Rerun: +npx harness lock .*--ttl 200ms .*--seed 3/);
     const stored = /# FOLDER (.*)$/m.exec(stdout)?.[1] ?? "";
     expect(JSON.parse(readFileSync(join(stored, "result.json"), "utf8"))).toMatchObject({ kind: "lock", seed: 3 });
