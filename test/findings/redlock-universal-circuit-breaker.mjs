@@ -16,6 +16,7 @@ await admin.call("CLIENT", "PAUSE", "60000", "WRITE");
 const slow = [];
 for (let attempt = 0; attempt < 5; attempt++) slow.push(await outcome());
 await admin.call("CLIENT", "UNPAUSE");
+// Redis runs the paused SET commands when it resumes, so wait until the key that they wrote has expired.
 await new Promise((resolve) => setTimeout(resolve, 2_000));
 const [ping, free] = [await redis.ping(), (await redis.exists("order")) === 0];
 console.log(JSON.stringify({ slow: slow.at(0), ping, free, acquire: await outcome() }));
