@@ -24,6 +24,13 @@ export async function awaitWithIdleTimeout<Value>(
   });
 }
 
+/**
+ * Awaits a result that depends on input, or returns TIMED_OUT. The time passes in short sleeps, between which input is read. After a stall of
+ * this process, a single timer would fire first, although the input has long arrived.
+ */
+export const awaitInput = <Value>(limitMs: number, result: Promise<Value>): Promise<Value | typeof TIMED_OUT> =>
+  awaitWithIdleTimeout(limitMs, result, () => sleep(POLL_INTERVAL_MS, POLL_INTERVAL_MS));
+
 /** The longest delay that Node's timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 

@@ -13,6 +13,7 @@ import {
   type ProcessIdentity,
   signalProcess,
 } from "../core/supervisor/process-identity.ts";
+import { awaitInput } from "../core/waiting.ts";
 
 export interface ProgramOptions {
   supervisor: Supervisor;
@@ -65,7 +66,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
   const exited = new Promise<ProgramExit>((resolve) => {
     child.once("error", (error) => resolve({ code: null, signal: null, error }));
     child.once("exit", (code, signal) => {
-      void Promise.race([Promise.all(ends), sleep(LAST_LINES_MS)]).then(() => resolve({ code, signal }));
+      void awaitInput(LAST_LINES_MS, Promise.all(ends)).then(() => resolve({ code, signal }));
     });
   });
 

@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
+import { awaitInput } from "../../core/waiting.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
@@ -79,18 +80,13 @@ export async function monitorRedisCommands(
       { code: "NO_MONITOR", cause: error },
     );
   });
-  const echo = ({ admin }: (typeof monitoredNodes)[number]) =>
-    new Promise<void>((resolve) => {
-      const marker = `holdfast-${randomBytes(6).toString("hex")}`;
-      const end = () => {
-        clearTimeout(timer);
-        markers.delete(marker);
-        resolve();
-      };
-      const timer = setTimeout(end, REDIS_ECHO_TIMEOUT_MS);
-      markers.set(marker, end);
-      admin.echo(marker).catch(() => {});
-    });
+  async function echo({ admin }: (typeof monitoredNodes)[number]): Promise<void> {
+    const marker = `holdfast-${randomBytes(6).toString("hex")}`;
+    const seen = new Promise<void>((resolve) => markers.set(marker, resolve));
+    admin.echo(marker).catch(() => {});
+    await awaitInput(REDIS_ECHO_TIMEOUT_MS, seen);
+    markers.delete(marker);
+  }
   return {
     caughtUp: async () =>
       void (await Promise.all(monitoredNodes.filter(({ server }) => server?.alive !== false).map(echo))),

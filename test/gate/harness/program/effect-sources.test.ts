@@ -1,11 +1,13 @@
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import pg from "pg";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { startSupervisor } from "../../../../harness/core/supervisor/parent.ts";
 import { followList, listRows } from "../../../../harness/program/effect-lists.ts";
 import { watchEffects } from "../../../../harness/program/effects.ts";
+import { startProgram } from "../../../../harness/program/program.ts";
 
 const pattern = "sent (\\S+)";
 
@@ -172,4 +174,19 @@ describe("a list that is polled for a job's side effects", () => {
     query.mockRejectedValue(new Error("syntax"));
     await expect(listRows("SELEC", { address: {} }).read()).rejects.toMatchObject({ code: "NO_EFFECTS" });
   });
+});
+
+test("a command's output is complete even if Holdfast stalls right after the command has exited", async () => {
+  const [supervisor, marker, lines] = [await startSupervisor({ runId: `stall-${process.pid}` }), temporaryFile(), []];
+  onTestFinished(() => supervisor.close());
+  // A background process writes the line during the stall, so that the exit is certain to be seen first.
+  const write = `until [ -e ${marker} ]; do sleep 0.01; done; echo sent 1; touch ${marker}.done`;
+  const onLine = (line) => lines.push(line);
+  const { pid, exited } = startProgram({ supervisor, command: [`(${write}) &`], cwd: ".", env: process.env, onLine });
+  while (existsSync(`/proc/${pid}`)) await nextTurn();
+  writeFileSync(marker, "");
+  do Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);
+  while (!existsSync(`${marker}.done`));
+  await exited;
+  expect(lines).toEqual(["sent 1"]);
 });
