@@ -66,19 +66,38 @@ test.concurrent("a client that stays on a hung Redis primary is reported as stuc
   expect(follows.exitCode, follows.why).toBe(0);
 });
 
+/** Kills a worker that acknowledges each job after it has written the job's line to a file. Such a kill repeats the job. */
+function killAfterLogLine(variables: string[], ...options: string[]) {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const log = join(home, `labels-${[...variables, ...options].join("")}.log`);
+  const env = [`LOG=${log}`, "ACK=last", ...variables].flatMap((variable) => ["--env", variable]);
+  const work = ["--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  return runApp(["--effect-file", log, "--effect", "labelled (\\S+)", ...env, ...work, ...options], program);
+}
+
 test.concurrent.for([
-  { what: "is unusually slow", env: "ASKS=" },
-  { what: "first sends a Redis command", env: "ASKS=1" },
+  { what: "is unusually slow", variables: [] },
+  { what: "first sends a Redis command", variables: ["ASKS=1"] },
+  { what: "has a short lease", variables: ["ASKS=1", "LEASE_MS=4000"] },
+  { what: "is named by a bare number", variables: ["ASKS=1", "NAMES=numbers"] },
 ])(
   "harness app waits for a job's write to --effect-file before it kills the worker, and so finds the duplicate even if the job $what",
-  async ({ env }, { expect }) => {
-    const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
-    const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
-    const work = ["--start", `${program.join(" ")} add`, "--env", env, "--only-faults", "worker-kill"];
-    const { states, why } = await runApp([...options, ...work], program);
+  async ({ variables }, { expect }) => {
+    const { states, why } = await killAfterLogLine(variables);
     expect(states["exactly once"], why).toBe("violated");
   },
 );
+
+test.concurrent("a kill that cannot be timed after the worker's own effect is UNKNOWN, and the advised --workers 1 finds the duplicate", async ({
+  expect,
+}) => {
+  const variables = ["ASKS=1", "NAMES=hashes", "LEASE_MS=4000"];
+  const several = await killAfterLogLine(variables);
+  expect(several.exitCode, several.why).toBe(2);
+  expect(several.why).toMatch(/worker-kill is not known to have hit between .* Add --workers 1/);
+  const one = await killAfterLogLine(variables, "--workers", "1");
+  expect(one.states["exactly once"], one.why).toBe("violated");
+});
 
 test.concurrent("a subscriber that does not resubscribe is reported as stuck, and harness replay reproduces it", async ({
   expect,
@@ -114,28 +133,17 @@ test.concurrent("harness app reports a lost job if a killed worker acknowledged 
   expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
 });
 
-test.concurrent("harness app can kill a worker between a job's HTTP call and its acknowledgement, even if the call does not identify the worker", async ({
-  expect,
-}) => {
-  const program = ["node", fixture("acknowledges.mjs")];
-  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
-  // The fast worker's effects arrive first, and must not be attributed to the worker that will be killed.
-  const variables = ["--env", "ACK=last", "--env", "WEBHOOK=1", "--env", "WORKER={worker}"];
-  const { states, why } = await runApp([...options, ...variables], program);
-  expect(states["exactly once"], why).toBe("violated");
-});
-
-test.concurrent("harness app warns if it cannot tell whether the killed worker had already made its job's HTTP call", async ({
-  expect,
-}) => {
-  const program = ["node", fixture("acknowledges.mjs")];
-  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
-  const warnings = async (...variables: string[]) =>
-    (await runApp([...options, "--env", "ACK=last", "--env", "ASKS=1", ...variables], program)).result?.warnings;
-  const unsure = expect.stringMatching(/cannot tell which worker/);
-  expect(await warnings("--env", "WEBHOOK=1")).toContainEqual(unsure);
-  expect(await warnings()).not.toContainEqual(unsure);
-});
+test.concurrent.for(["ASKS=", "ASKS=1"])(
+  "harness app can kill a worker between a job's HTTP call and its acknowledgement, even if the call does not identify the worker (%s)",
+  async (asks, { expect }) => {
+    const program = ["node", fixture("acknowledges.mjs")];
+    const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+    // The fast worker's effects arrive first, and must not be attributed to the worker that will be killed.
+    const variables = ["--env", "ACK=last", "--env", "WEBHOOK=1", "--env", "WORKER={worker}", "--env", asks];
+    const { states, why } = await runApp([...options, ...variables], program);
+    expect(states["exactly once"], why).toBe("violated");
+  },
+);
 
 test.concurrent("harness app reports a lock that never expires after a kill between SETNX and EXPIRE", async ({
   expect,

@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { type AppPlan, listRoles, servesHttp } from "../../program/plan.ts";
+import { type AppPlan, listRoles, type Role, servesHttp } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import {
   type AppEvent,
@@ -61,7 +61,17 @@ export interface Profile extends BaselineFacts {
   regularWorkers: readonly number[];
   /** The workers that dequeued jobs or held job locks. */
   consumerWorkers: readonly number[];
+  /** The workers that had side effects. 0 stands for an unknown worker. */
+  effectWorkers: readonly number[];
 }
+
+/** Whether a type of process consumes jobs, unlike an API or a scheduler. */
+export const takesJobs = ({ name, workers }: Role, { consumerWorkers }: Profile): boolean =>
+  name === undefined || workers.some((worker) => consumerWorkers.includes(worker));
+
+/** False if all side effects of the fault-free run came from other types of process. */
+export const mayHaveEffects = ({ workers }: Role, { effectWorkers }: Profile): boolean =>
+  effectWorkers.length === 0 || effectWorkers.some((worker) => worker === 0 || workers.includes(worker));
 
 /** Observations from the fault-free run that are kept in memory, because the stored event log does not contain them. */
 export interface BaselineFacts {
@@ -86,6 +96,8 @@ export interface BaselineFacts {
 const MAX_AWAITED_TIMEOUT_MS = 120_000;
 /** A command must occur this often in the fault-free run to be treated as a regular part of a job. */
 const MIN_OCCURRENCES_OF_TYPICAL_COMMAND = 3;
+/** How far the estimated time of a command in MONITOR's output may differ from the proxy's time for it. */
+const MONITOR_TIME_ERROR_NS = 50e6;
 
 /** Collects the workers' commands during the fault-free run, and infers from them how the program locks, dequeues and finishes jobs. */
 export interface Profiler {
@@ -161,6 +173,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const isLockOfOneJob = (key: string) =>
     jobLocks.some(({ name, isLeaderLock }) => !isLeaderLock && name === keyPattern(key));
   const allHolds = listLockHolds(events);
+  const jobHolds = allHolds.filter(({ key }) => isJobLock(key));
   const holds = allHolds.filter(({ key }) => isLockOfOneJob(key));
 
   const taken = findDequeues(events);
@@ -183,14 +196,14 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const claims = statements.findClaims(dequeueCommands, jobWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
   function findLastRead(reads: readonly SentRequest[]): string | undefined {
-    const inJobs = reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0);
+    const inJobs = reads.filter((read) => jobLocks.length === 0 || wasSentUnderLock(read, jobHolds));
     return findMostFrequent(inJobs.map(kindOf), effects.length / 2);
   }
 
   const worked = new Set([...effects, ...listAnswers(events), ...holds, ...takes].map(({ worker }) => worker));
   const hasLeader = jobLocks.some(({ isLeaderLock }) => isLeaderLock);
   const canShowReturn = !hasLeader && (plan.work.from !== "command" || pollCommands.size > 0);
-  const consumerWorkers = [...allHolds.filter(({ key }) => isJobLock(key)), ...takes].map(({ worker }) => worker);
+  const consumerWorkers = [...jobHolds, ...takes].map(({ worker }) => worker);
   return {
     ...facts,
     ...checkProducerRerun(plan, effects, listEffects(all).slice(effects.length), facts),
@@ -215,8 +228,22 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
       canShowReturn && workers.every((worker) => worked.has(worker)) ? workers : [],
     ),
     consumerWorkers: [...new Set(consumerWorkers)],
+    effectWorkers: [...new Set(effects.map(({ worker }) => worker))],
   };
 }
+
+/**
+ * Whether a worker had a job's lock when it sent a request. The order of the reports is more precise than their times, but after a stall of
+ * Holdfast, MONITOR's reports can overtake seconds of the proxy's. So both must agree.
+ */
+const wasSentUnderLock = ({ hasLock, worker, atNs }: SentRequest, holds: readonly LockHold[]): boolean =>
+  hasLock &&
+  holds.some(
+    (hold) =>
+      hold.worker === worker &&
+      atNs > hold.grant.atNs - MONITOR_TIME_ERROR_NS &&
+      atNs < (hold.release?.atNs ?? hold.leaseEndNs) + MONITOR_TIME_ERROR_NS,
+  );
 
 /** Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks 30 s apart, which gives 90 s. */
 function estimateRedeliveryDelay(

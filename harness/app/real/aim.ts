@@ -31,11 +31,14 @@ interface ArmedFaults {
   over: Promise<void>;
   /** Whether a fault has kept a cron job's lock from getting its TTL, so that no further job will start. */
   isLockedOut(): boolean;
+  /** The kills that were injected without the side effect that they had to follow. Complete once `fired` has resolved. */
+  premature: readonly TargetedFault[];
 }
 
 interface Injections extends Targeting {
   /** The faults that have not been injected yet. */
   waiting: TargetedFault[];
+  premature: TargetedFault[];
   /** One promise for each injected fault, which resolves when the fault ends. */
   injected: Promise<void>[];
   /** For each job lock, when a fault last hit its holder. No job is interrupted twice, because many queues would then mark it as failed. */
@@ -57,6 +60,7 @@ export async function armTargetedFaults(
   const state: Injections = {
     ...planTargeting(testbed, aims),
     waiting: [...aims],
+    premature: [],
     injected: [],
     hitNs: new Map(),
     hasBacklog,
@@ -72,7 +76,7 @@ export async function armTargetedFaults(
   const fired = watching.finally(() => noMore.abort()).then(() => state.waiting);
   const over = fired.then(async () => void (await Promise.all(state.injected)));
   over.catch(() => {});
-  return { fired, over, isLockedOut: () => isLockedOut(state) };
+  return { fired, over, isLockedOut: () => isLockedOut(state), premature: state.premature };
 }
 
 function planTargeting(testbed: ProfiledTestbed, aims: readonly TargetedFault[]): Targeting {
@@ -153,7 +157,12 @@ async function injectInJob(state: Injections, worker: HeldWorker, aim: TargetedF
   const { testbed, leaders, hitNs } = state;
   const fault = parseFault(testbed, aim.fault(worker.worker));
   const isKill = fault.name === "worker-kill";
-  const hasJob = await advanceToFaultPoint(state, worker, aim, isKill);
+  const effect = aim.at === "effect" ? await worker.advanceToEffect() : undefined;
+  const hasJob = effect
+    ? effect === "own" && testbed.profile.usesKeys
+    : await advanceToFaultPoint(state, worker, aim, isKill);
+  const steppedEffect = canKillCauseViolatingDuplicate(testbed) ? effect : undefined;
+  if (steppedEffect && steppedEffect !== "own") state.premature.push(aim);
   if (isKill) await worker.dropRequests();
   await testbed.observation.caughtUp();
   const holds = worker.listHeldLocks();
@@ -164,6 +173,7 @@ async function injectInJob(state: Injections, worker: HeldWorker, aim: TargetedF
     heldSinceNs: worker.heldSinceNs,
     inJob: hasJob || holds.length > 0,
     isAfterEffect: aim.at === "effect",
+    steppedEffect,
     keys: holds.map(({ key }) => key),
   });
   state.injected.push(one.over);
@@ -171,6 +181,10 @@ async function injectInJob(state: Injections, worker: HeldWorker, aim: TargetedF
   await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * POLL_MS, testbed.signal) : one.begun);
   return one;
 }
+
+/** Pub/Sub never redelivers a message, and at-least-once allows the duplicate. */
+const canKillCauseViolatingDuplicate = ({ plan, profile }: ProfiledTestbed): boolean =>
+  plan.effects !== undefined && plan.guarantee !== "at-least-once" && profile.usesKeys;
 
 /** Lets the job run as far as the fault requires. Resolves with whether the worker's traffic shows that it has a job. */
 async function advanceToFaultPoint(
@@ -180,7 +194,6 @@ async function advanceToFaultPoint(
   isKill: boolean,
 ): Promise<boolean> {
   const { profile, activity, observation } = testbed;
-  if (aim.at === "effect") return (await worker.advanceToEffect()) && profile.usesKeys;
   // A worker has a job if the reply that delivers it is paused, or if the worker has had no effect since that reply.
   const hasJob =
     holdsMessage(testbed, worker.heldSinceNs) ||

@@ -9,7 +9,7 @@ import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesH
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { getFaultSettings } from "../default-faults.ts";
-import type { Profile } from "../infer/profile.ts";
+import { mayHaveEffects, type Profile, takesJobs } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { TargetedFault } from "./fault-points.ts";
 import { isSentinelOrCluster } from "./servers.ts";
@@ -156,19 +156,20 @@ function listSkippedKills({ jobWrites }: Profile): string[] {
     : [];
 }
 
-function listWorkerTrials({ name: role, workers }: Role, { plan, profile, clock }: FaultPlanInput): PlannedTrial[] {
-  const { timeoutsMs, paceMs, consumerWorkers } = profile;
+function listWorkerTrials(processType: Role, { plan, profile, clock }: FaultPlanInput): PlannedTrial[] {
+  const { name: role, workers } = processType;
+  const { timeoutsMs, paceMs } = profile;
   // A clock jump skips the wait for the queue's timeouts, but a paused worker must wait them out in real time.
   const estimateWaitMs = (fault: string) =>
     Math.min(0.7 * timeoutsMs, clock && fault !== "worker-stop" ? LONGER_THAN_CLIENT_TIMEOUT_MS : Infinity);
   // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler, is hit at any command instead.
-  const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
+  const isConsumer = takesJobs(processType, profile);
   const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
     fault,
     role,
     aimed: true,
     lastsMs: Math.max(fault === "partition" ? LONGER_THAN_CLIENT_TIMEOUT_MS : 0, estimateWaitMs(fault)) + 2 * paceMs,
-    aims: (takesJobs ? moments : [{ at: "any command" } as const]).map((moment) => ({
+    aims: (isConsumer ? moments : [{ at: "any command" } as const]).map((moment) => ({
       ...moment,
       workers,
       fault: (worker: number) => `${fault}(${parameters}:${worker})`,
@@ -179,14 +180,14 @@ function listWorkerTrials({ name: role, workers }: Role, { plan, profile, clock 
   const kills = aimed(
     "worker-kill",
     "target=worker",
-    { at: "effect" },
+    ...(mayHaveEffects(processType, profile) ? [{ at: "effect" } as const] : []),
     ...writes.filter((write) => write.workers.some((one) => workers.includes(one))).map((at) => ({ at })),
     // Test a crash between writing a key and setting its TTL. With job locks this is unnecessary, because the crash right after acquiring the lock covers it.
     ...(profile.withoutTtl.size > 0 && !hasJobLock ? [{ at: "before the TTL" } as const] : []),
     { at: "take" },
   );
   // The longest pause of a worker, during which others should take over its job.
-  const pauseMs = LONGER_THAN_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs : 0);
+  const pauseMs = LONGER_THAN_CLIENT_TIMEOUT_MS + (isConsumer ? timeoutsMs + 2 * paceMs : 0);
   const stop = `grace=${formatMs(STOP_GRACE_MS)}, target=worker`;
   // Pub/Sub subscribers and servers without a load balancer keep receiving work after SIGTERM, so they are shut down between jobs instead of during one.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;

@@ -49,7 +49,7 @@ export const LONG_JOB_THRESHOLD_MS = 2_000;
 export const INJECT_ANYWAY_AFTER_MS = 3_000;
 
 /** Whether a text is distinctive enough to identify a job in a reply. A bare number is not, because replies contain many numbers. */
-export const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
+const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
 
 export const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 

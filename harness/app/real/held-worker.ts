@@ -1,29 +1,29 @@
 // Holds back one worker's traffic in the proxy, so that its job can be advanced one round trip at a time.
 
 import type { FaultWorker } from "../../faults/fault.ts";
+import { hasSelfReportedEffects } from "../../program/plan.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
+import type { SteppedEffect } from "../../program/record/events.ts";
 import type { Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import { hasEffect, isJobName, type Targeting } from "./fault-points.ts";
+import { watchEffectsOf } from "./effect-author.ts";
+import type { Targeting } from "./fault-points.ts";
 import { parseFault, type RealTestbed, until } from "./testbed.ts";
 
 export const POLL_MS = 20;
-/** When a job is stepped command by command up to its side effect, the stepping gives up after this many Redis round trips. */
-const MAX_ROUND_TRIPS_PER_JOB = 12;
-/** When a job is stepped statement by statement, its paused SQL is released this many times per typical job duration. */
-const SQL_RELEASES_PER_JOB_DURATION = 50;
 /** How long it may take for a line that a worker prints to reach Holdfast. */
 export const MAX_STDOUT_LAG_MS = 300;
-/** Extra time to wait for a job's side effect if it is read from a file or database. On a busy machine, a job may take many times longer than usual. */
+/** Extra time to wait for a stepped job's side effect. On a busy machine, a job may take many times longer than usual. */
 const EXTRA_EFFECT_WAIT_MS = 5_000;
-
-const UNATTRIBUTED_EFFECT_WARNING =
-  "An effect was sent to the producer's EFFECTS_URL, so Holdfast cannot tell which worker sent it. It may therefore have killed a worker too early, and missed a duplicate job. Make each worker read EFFECTS_URL from its own environment.";
+/** Only this many round trips restart the wait for the side effect, because an idle worker may poll forever. */
+const MAX_AWAITED_ROUND_TRIPS = 40;
 
 interface TrafficGate {
   /** Forwards the bytes paused so far, and pauses all later ones. Resolves with the current time in ns. */
   close(): Promise<number>;
   open(): Promise<void>;
+  /** Whether requests have been waiting at the gate for this long, counted from the first call that saw them. */
+  hasHeldRequestsFor(durationMs: number): Promise<boolean>;
 }
 
 /** Creates a gate that pauses the traffic between a worker and the given servers, in one direction. */
@@ -36,9 +36,11 @@ export function createTrafficGate(
   const id = `gate-${worker}-${direction}-${nodes}`;
   const targets = nodes.map((name) => `client:${worker}-${name}`);
   let isClosed = false;
+  let heldSinceMs: number | undefined;
   return {
     async close(): Promise<number> {
       isClosed = true;
+      heldSinceMs = undefined;
       const parameters = { direction, mode: "hold", way: "both", toxicity: 1 };
       const { atNs } = await proxy.setFault(id, { name: "partition", targets, parameters });
       return Number(atNs - BigInt(startedAtMonotonicNs));
@@ -47,6 +49,11 @@ export function createTrafficGate(
       if (!isClosed) return;
       isClosed = false;
       await proxy.clearFault(id);
+    },
+    async hasHeldRequestsFor(durationMs: number): Promise<boolean> {
+      if (!(await proxy.holdsRequests(id))) return false;
+      heldSinceMs ??= performance.now();
+      return performance.now() - heldSinceMs >= durationMs;
     },
   };
 }
@@ -115,63 +122,49 @@ export class HeldWorker {
     await Promise.all([this.requests.open(), this.statements?.open()]);
   }
 
-  /** Lets the job run up to its side effect, but holds back the acknowledgement that follows. Resolves with false if no side effect was seen. */
-  async advanceToEffect(): Promise<boolean> {
-    const { worker, requests, statements, replies } = this;
-    const { testbed } = this.targeting;
-    const { plan, profile, activity, journal } = testbed;
-    const sinceNs = journal.now();
-    const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
-    // Side effects in a file or database do not identify their worker, so match them by the job id in the worker's dequeue reply.
-    const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
-    // Also stop stepping at a side effect from an unknown worker. It may be this worker's, whose next command would acknowledge the job.
-    const isDone = () =>
-      isSeen
-        ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs
-        : hasEffect(testbed, this.held, sinceNs);
-    const tripMs = 2 * profile.jobMs + MAX_STDOUT_LAG_MS;
-    await requests.close();
-    if (profile.claims) await statements?.close();
-    await replies.open();
-    for (let trips = 1; ; trips++) {
-      const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : EXTRA_EFFECT_WAIT_MS)) * testbed.clock.slowdown();
-      if (await this.stepUntil(isDone, limitMs)) break;
-      if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS_PER_JOB : 1) || !(await this.forwardRequestsUnless(isDone)))
-        break;
-    }
-    // The side effect that ended the stepping may have come from another worker, so wait for this worker's own.
-    const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(testbed, this.held, sinceNs);
-    const waitMs = (tripMs + EXTRA_EFFECT_WAIT_MS) * testbed.clock.slowdown();
-    if (isSeen && isDone() && !(await this.stepUntil(isOwn, waitMs)))
-      testbed.recorder.noteWorker(worker, "warning", { text: UNATTRIBUTED_EFFECT_WARNING });
+  /**
+   * Lets the job run up to its side effect, but holds back the acknowledgement that follows. Each request is forwarded as soon as it is clear
+   * that no side effect preceded it, because the job's lease keeps running.
+   */
+  async advanceToEffect(): Promise<SteppedEffect> {
+    const { testbed, takesTurns } = this.targeting;
+    const { plan, profile, observation, journal, clock, signal } = testbed;
+    // A logger may write a job's line after the job has sent its acknowledgement.
+    const gates = new Map([[this.requests, hasSelfReportedEffects(plan) ? MAX_STDOUT_LAG_MS * clock.slowdown() : 0]]);
+    if (this.statements && (profile.claims || takesTurns)) gates.set(this.statements, 0);
+    for (const gate of gates.keys()) await gate.close();
+    // Read the side effects of this worker's earlier jobs first, because those jobs have been acknowledged.
+    await observation.effects.caughtUp();
+    const readEffect = watchEffectsOf(testbed, this.worker);
+    await this.replies.open();
+
+    const limitNs = (2 * profile.jobMs + EXTRA_EFFECT_WAIT_MS) * clock.slowdown() * 1e6;
+    let [roundTrips, waitsSinceNs] = [0, journal.now()];
+    const step = async (): Promise<boolean> => {
+      for (const [gate, lagMs] of gates) {
+        if (readEffect() !== "none" || !(await gate.hasHeldRequestsFor(lagMs))) continue;
+        await this.forwardRequestsUnless(() => readEffect() !== "none", gate);
+        if (++roundTrips <= MAX_AWAITED_ROUND_TRIPS) waitsSinceNs = journal.now();
+      }
+      return readEffect() === "own" || journal.now() - waitsSinceNs > limitNs;
+    };
+    await until(signal, step, Number.POSITIVE_INFINITY, POLL_MS);
     this.heldSinceNs = journal.now();
-    return isDone();
+    return readEffect();
   }
 
   /**
-   * Forwards the worker's paused requests, or resolves with false if its job is done. The process is suspended meanwhile, or it could finish and
-   * acknowledge the job between the check and the forwarding.
+   * Forwards the worker's paused requests, unless its job may be done. The process is suspended meanwhile, or it could finish and acknowledge
+   * the job between the check and the forwarding.
    */
-  private async forwardRequestsUnless(isDone: () => boolean, closed = this.requests): Promise<boolean> {
+  private async forwardRequestsUnless(mayBeDone: () => boolean, gate: TrafficGate): Promise<void> {
     const { observation } = this.targeting.testbed;
     await this.target.stop().catch(() => {});
     try {
       await Promise.all([observation.effects.caughtUp(), observation.caughtUp()]);
-      if (isDone()) return false;
-      await closed.close();
-      return true;
+      if (!mayBeDone()) await gate.close();
     } finally {
       await this.target.resume();
     }
-  }
-
-  /** Waits for a job's side effect while forwarding its SQL statements one at a time, because the side effect may need a statement or be one. */
-  private stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
-    const { statements } = this;
-    const { testbed, takesTurns } = this.targeting;
-    const { claims, jobMs } = testbed.profile;
-    if (!statements || !(claims || takesTurns)) return until(testbed.signal, isDone, limitMs, POLL_MS);
-    const step = async () => isDone() || !(await this.forwardRequestsUnless(isDone, statements));
-    return until(testbed.signal, step, limitMs, Math.max(POLL_MS, jobMs / SQL_RELEASES_PER_JOB_DURATION));
   }
 }

@@ -14,6 +14,8 @@ interface JobCommandLog {
   note(request: Request): void;
   /** Returns the commands that mention these jobs, as events. The side effects of finished jobs (`effects`) show how job ids appear in Redis. */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
+  /** Returns a function that finds the worker that last claimed a job or wrote about it. It gives undefined if no write mentions the job. */
+  findOwners(effects: readonly HistoryEvent[]): (job: string) => number | undefined;
   /** Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains its name. */
   listWrites(
     tick: TrackedJob,
@@ -28,6 +30,11 @@ interface JobCommandLog {
 }
 
 export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
+
+interface JobRequest {
+  request: Request;
+  deliversJob: boolean;
+}
 
 /** The size limit for the stored commands. Above it, the older half is dropped. */
 const MAX_COMMAND_LOG_CHARACTERS = 50e6;
@@ -44,6 +51,24 @@ export function createJobCommandLog(
   let characters = 0;
   let byWord: Map<string, Request[]> | undefined;
   const redisOnly = () => noted.filter((request) => !isStatement(request));
+  /** Returns a function that lists the requests that concern a job, in order. */
+  function indexByJob(effects: readonly HistoryEvent[]): (job: string) => JobRequest[] {
+    byWord ??= indexByWord(redisOnly());
+    const index = byWord;
+    const withWord = (word: string) => index.get(word) ?? [];
+    const done = new Set(effects.slice(0, JOB_ID_SAMPLE_SIZE).map(({ job }) => toStoredJobName(`${job}`, index)));
+    const label = findJobIdField([...done], withWord);
+    const rows = indexJobRows(noted.filter(isStatement), effects);
+    return (job) => {
+      const name = toStoredJobName(job, index);
+      const names = listJobAliases(name, label, withWord(name));
+      return [...new Set([name, ...names].flatMap(withWord))]
+        .filter((each) => mentionsJob(each, name, names))
+        .map((request) => ({ request, deliversJob: label !== undefined && replyHasJob(request, names) }))
+        .concat(rows.about(rows.nameOf(job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })))
+        .sort((a, b) => a.request.atNs - b.request.atNs);
+    };
+  }
   return {
     fetchedAsRows(effects) {
       const { fetched, nameOf } = indexJobRows(noted.filter(isStatement), effects);
@@ -62,25 +87,16 @@ export function createJobCommandLog(
       characters /= 2;
     },
     follow(jobs, effects) {
-      byWord ??= indexByWord(redisOnly());
-      const index = byWord;
-      const withWord = (word: string) => index.get(word) ?? [];
-      const done = new Set(effects.slice(0, JOB_ID_SAMPLE_SIZE).map(({ job }) => toStoredJobName(`${job}`, index)));
-      const label = findJobIdField([...done], withWord);
-      const rows = indexJobRows(noted.filter(isStatement), effects);
+      const listRequests = indexByJob(effects);
       return jobs.flatMap((job) => {
-        const name = toStoredJobName(job.job, index);
-        const names = listJobAliases(name, label, withWord(name));
-        const about = [...new Set([name, ...names].flatMap(withWord))]
-          .filter((each) => mentionsJob(each, name, names))
-          .map((request) => ({ request, deliversJob: label !== undefined && replyHasJob(request, names) }))
-          .concat(
-            rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })),
-          )
-          .sort((a, b) => a.request.atNs - b.request.atNs);
+        const about = listRequests(job.job);
         about.splice(MAX_COMMANDS_SHOWN_PER_JOB / 2, about.length - MAX_COMMANDS_SHOWN_PER_JOB);
         return about.map(({ request, deliversJob }) => toHistoryEvent(job, request, deliversJob, nameOfScript));
       });
+    },
+    findOwners(effects) {
+      const listRequests = indexByJob(effects);
+      return (job) => listRequests(job).findLast(({ request }) => isClaim(request))?.request.worker;
     },
     listWrites: (tick, fromNs, toNs, deliversJob) =>
       noted
@@ -121,6 +137,11 @@ const storesOrMovesData = ({ commands }: Request): boolean => commands.some(({ d
 /** Whether a worker received data by a command that also changes Redis, such as a pop. */
 const isDequeue = (request: Request): boolean =>
   request.worker > 0 && request.texts.length > 0 && storesOrMovesData(request);
+/** Whether a worker has changed data or locked a row. A refused claim changes nothing, and its reply is nil or 0. */
+const isClaim = (request: Request): boolean =>
+  request.worker > 0 &&
+  ![0, "null", "error"].includes(request.value ?? "") &&
+  (!onlyReads(request) || (isStatement(request) && /\bFOR (NO KEY )?UPDATE\b/i.test(request.sql)));
 const isEnqueue = (request: Request): boolean => request.worker === 0 && storesOrMovesData(request);
 
 /** Presents an enqueue command's arguments as if they were its reply, so that the code that finds job ids in dequeue replies works for it too. */

@@ -8,6 +8,7 @@ import { GIVEN_STEP, jobsOf } from "../../program/plan.ts";
 import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import type { ClusterGroup } from "../../redis/topologies/topology.ts";
+import { isRepeated } from "../judge/guarantee.ts";
 import type { TrialKind } from "../judge/record.ts";
 import { areWorkersIdle, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
@@ -265,11 +266,14 @@ async function injectUntargetedFault(testbed: ProfiledTestbed, { text = "", timi
   await (timing === "idle" ? over : addJobsUntil(testbed, over));
 }
 
-/** Injects the faults that must interrupt a job. Resolves with those that found no job, and must be tried again. */
-async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTrial): Promise<readonly TargetedFault[]> {
+/** The targeted faults that must be tried again: those that found no job, and the kills that may have come before the job's side effect. */
+type FailedAims = Record<"missed" | "premature", readonly TargetedFault[]>;
+
+/** Injects the faults that must interrupt a job. */
+async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTrial): Promise<FailedAims> {
   const { aims = [], graceful } = trial;
   const arm = (hasBacklog = false) => armTargetedFaults(testbed, aims, hasBacklog);
-  const { fired, over, isLockedOut } = await (graceful ? withBacklog(testbed, arm) : arm());
+  const { fired, over, isLockedOut, premature } = await (graceful ? withBacklog(testbed, arm) : arm());
   let isAiming = true;
   const submitted = fired.then(async (left) => {
     isAiming = false;
@@ -284,7 +288,7 @@ async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTria
     ? "was not injected at every step, because a lock without a TTL had stopped the job"
     : `${what}. Give the program more jobs`;
   if (at) testbed.recorder.mark("missed", { trial: 0, why });
-  return missed;
+  return { missed, premature };
 }
 
 /** Builds a round: one start of the workers, on which one default fault is tested. */
@@ -295,18 +299,19 @@ export const makeFaultRound = (trial: PlannedTrial): RoundSpec => ({
   async play(round) {
     const testbed = round as ProfiledTestbed;
     const release = new AbortController();
-    let missed: readonly TargetedFault[] = [];
+    let failed: FailedAims = { missed: [], premature: [] };
     let lasting: InjectedFault[] = [];
     const { cluster } = testbed.servers.topology;
     const isHealthy = await runTrials(testbed, [trial], async () => {
-      if (trial.aims) missed = await injectTargetedFaults(testbed, trial);
+      if (trial.aims) failed = await injectTargetedFaults(testbed, trial);
       else if (trial.timing === "until replaced") lasting = [await freezeRedisPrimary(testbed, trial.text!, release)];
       else if (cluster && trial.fault === "redis-failover")
         lasting = await failOverCluster(testbed, cluster, release.signal);
       else await injectUntargetedFault(testbed, trial);
     }).finally(() => release.abort());
     await Promise.all(lasting.map(({ over }) => over));
-    return { isHealthy, again: missed.length > 0 ? makeFaultRound({ ...trial, aims: missed }) : undefined };
+    const aims = [...(testbed.ledger().some(isRepeated) ? [] : failed.premature), ...failed.missed];
+    return { isHealthy, again: aims.length > 0 ? makeFaultRound({ ...trial, aims }) : undefined };
   },
 });
 

@@ -1,7 +1,7 @@
 // The default fault tests for a cron job on a fake clock. Each injects its fault just before the job is due, or when a worker claims the run.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
-import type { Profile } from "../infer/profile.ts";
+import { mayHaveEffects, type Profile } from "../infer/profile.ts";
 import { type CronRunClaim, matchesCronClaim } from "../infer/tick-profile.ts";
 import type { TargetedFault } from "./fault-points.ts";
 import type { PlannedTrial } from "./steps.ts";
@@ -26,7 +26,8 @@ export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres
     text: `${fault}(${parameters})`,
   });
 
-  function listOfRole({ name: role, workers }: Role): PlannedTrial[] {
+  function listOfRole(processType: Role): PlannedTrial[] {
+    const { name: role, workers } = processType;
     const own = claims.filter(({ worker }) => workers.includes(worker));
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
@@ -54,7 +55,8 @@ export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres
       : beforeTick("worker-terminate", `grace=${STOP_GRACE_MS}ms, ${target}`);
     const kills = own.slice(-MAX_KILL_POINTS).map((claim) => atClaim(claim, "worker-kill", "target=worker"));
     if (!first) kills.push(beforeTick("worker-kill", target));
-    else if (hasCleanupStep) kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
+    else if (hasCleanupStep && mayHaveEffects(processType, profile))
+      kills.push(atClaim(first, "worker-kill", "target=worker", { at: "effect" }));
     const trials = [
       ...kills.map((kill, index) => (kills.length > 1 ? { ...kill, nth: index + 1 } : kill)),
       { ...deploy, graceful: true },

@@ -23,6 +23,7 @@ import { diagnoseJob } from "../result/diagnosis.ts";
 import { formatJobList } from "./evidence.ts";
 import { findViolations, type ViolationReport } from "./incidents.ts";
 import { readJobs } from "./ledger.ts";
+import { markPrematureKills } from "./premature-kills.ts";
 import { type AppFault, type IndexedRound, indexRounds, type ParsedRound, readLocks } from "./read-round.ts";
 import type { Downtime } from "./tick-ledger.ts";
 
@@ -64,6 +65,8 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     );
     if (trial.aimed) trial.missed = again?.missed;
   }
+  const ledger = parts.flatMap(({ units }) => units);
+  markPrematureKills(trials, ledger);
   const trialAt = ({ round, atNs, worker }: AppEvent) => {
     const own = trials.filter((trial) => trial.round === round);
     const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && faultAffectsWorker(fault, worker);
@@ -74,7 +77,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
   return {
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
-    ledger: parts.flatMap(({ units }) => units),
+    ledger,
     trials,
     rounds,
     guesses: [

@@ -92,6 +92,11 @@ export class FaultProxy
     return this.channel.call("clearFault", id);
   }
 
+  /** Whether a client's bytes wait in the proxy, on a connection to which this fault applies. */
+  holdsRequests(id: string): Promise<boolean> {
+    return this.channel.call("holdsRequests", id);
+  }
+
   /** Calls back once Redis has executed the nth command that matches `watch`. Resolves with a function that ends the watch. */
   async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
     this.watches.set(id, onApplied);

@@ -209,6 +209,11 @@ export class ProxyCore {
     return { atNs: process.hrtime.bigint(), hits: fault.hits };
   }
 
+  /** Whether a client's bytes wait in the proxy, on a connection to which this fault applies. */
+  holdsRequests(id: string): boolean {
+    return [...this.connections].some((connection) => connection.isMarkedBy(id) && connection.hasQueuedRequests);
+  }
+
   /** Resets the connections that an ended fault has left half-open or read-only. */
   resetLeftBy(id: string): void {
     for (const connection of [...this.connections]) if (connection.isMarkedBy(id)) connection.reset();

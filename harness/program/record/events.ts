@@ -6,6 +6,10 @@ import { UsageError } from "../../core/errors.ts";
 const texts = z.array(z.string()).readonly().default([]);
 const nothing = z.object({});
 
+/** What was seen while a worker's job was stepped: its own side effect, one that may have been its own, or neither. */
+const steppedEffectSchema = z.enum(["own", "unattributed", "none"]);
+export type SteppedEffect = z.infer<typeof steppedEffectSchema>;
+
 const trialKindSchema = z.object({
   fault: z.string().nullable(),
   role: z.string().optional(),
@@ -63,6 +67,7 @@ const MARKS = {
   /**
    * The worker that this fault hit got no reply from `heldSinceNs` on, and had the locks `keys`.
    * `inJob`: its locks or its held replies showed a job. Older histories do not say.
+   * `steppedEffect`: present if the verdict needs this fault to follow the worker's own effect.
    */
   aimed: z.object({
     fault: z.string(),
@@ -70,6 +75,7 @@ const MARKS = {
     keys: texts,
     inJob: z.boolean().optional(),
     isAfterEffect: z.boolean().optional(),
+    steppedEffect: steppedEffectSchema.optional(),
   }),
   /** Only in histories before 0.6. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
   claims: z.object({

@@ -138,6 +138,11 @@ export class Connection {
     return this.silencedBy?.id === faultId || this.faults.some(({ fault }) => fault.id === faultId);
   }
 
+  /** Whether bytes from the client wait in the proxy. */
+  get hasQueuedRequests(): boolean {
+    return this.requests.queue.size > 0;
+  }
+
   /** Drops all further bytes in one direction, once those already queued have been written. */
   loseFrom(direction: Direction, fault: ActiveFault): void {
     this.lossyFaults.add(fault);

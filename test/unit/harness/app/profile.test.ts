@@ -15,7 +15,7 @@ import { roundOf } from "./story.ts";
  * Profiles a baseline in which two workers each run the story `job` twice.
  * In the story, `J` stands for the job, lines have no worker number, and times start at 0.
  */
-function profileOf(job: string, periodicCommands = new Map()) {
+function profileOf(job: string, periodicCommands = new Map(), hasLock = false) {
   const story = [1, 2, 3, 4].flatMap((n) =>
     job.split(";;").map((line) =>
       line
@@ -26,7 +26,7 @@ function profileOf(job: string, periodicCommands = new Map()) {
     ),
   );
   const profiler = createProfiler();
-  const { events } = roundOf(1, story.join(";;"), { profiler });
+  const { events } = roundOf(1, story.join(";;"), { profiler, hasLock });
   return profiler.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
     idleKinds: new Set(),
     periodicCommands,
@@ -63,6 +63,16 @@ test("profiling pairs a job's write with its earlier read of the same key, despi
   const profile = profileOf("0 GET balance:J -> 5;; 1 SISMEMBER booked other -> :0;; 2 SET balance:J 6;; 3 does J");
   expect(profile).toMatchObject({ lastRead: "GET balance:*", lateWrite: { command: "SET", key: "balance:*" } });
 });
+
+test.each([
+  ["500 locks lock:J 1000;; 501 LRANGE active 0 -1 -> J;; 502 LREM active 1 J -> :1", "LRANGE active"],
+  ["0 LRANGE active 0 -1 -> J;; 500 locks lock:J 1000;; 502 LREM active 1 J -> :1", undefined],
+])(
+  "a read that is reported while its worker has a lock is part of the job only if it happened then (%s)",
+  (job, lastRead) => {
+    expect(profileOf(`${job};; 503 does J;; 504 unlocks lock:J`, new Map(), true).lastRead).toBe(lastRead);
+  },
+);
 
 const read = "0 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J";
 

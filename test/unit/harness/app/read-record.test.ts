@@ -97,6 +97,33 @@ test.each([
   },
 );
 
+describe("a kill that must follow the worker's own side effect", () => {
+  const kill = (steppedEffect, { role, does = "90 1 does 7" } = {}) =>
+    `${planned({ fault: "worker-kill", aimed: true, role })};; 50 0 adds 7;; ${does};; 100 0 fault worker-kill worker:1
+    100 0 mark aimed ${JSON.stringify({ fault: "f100", steppedEffect })}`;
+  const listMissed = (...stories) => read(stories).trials.flatMap(({ missed }) => missed ?? []);
+
+  test.each([
+    ["none", /is not known to have hit between .* another worker took its job over/],
+    ["unattributed", /is not known to have hit between .* Add --workers 1/],
+  ])("is missed if the stepped effect is %s", (effect, why) => {
+    expect(listMissed(kill(effect))).toEqual([expect.stringMatching(why)]);
+  });
+
+  test("is not missed if a retry hits, if a duplicate proves the hit, or if the history is older", () => {
+    expect(listMissed(kill("none"), kill("own"))).toEqual([]);
+    expect(listMissed(kill("unattributed", { does: "90 0 does 7;; 200 0 does 7" }))).toEqual([]);
+    expect(listMissed(kill(undefined))).toEqual([]);
+  });
+
+  test.each([
+    ["90 1 does 7", 1],
+    ["90 0 does 7", 0],
+  ])("is required of each role only if side effects name their worker (%s: %i missed)", (does, count) => {
+    expect(listMissed(kill("none", { role: "a", does }), kill("own", { role: "b", does }))).toHaveLength(count);
+  });
+});
+
 test("two worker kills in the test of one fault count as two interrupted jobs", () => {
   const kills = "100 0 fault worker-kill worker:1;; 200 0 fault worker-kill worker:2";
   expect(read([`${planned({ fault: "worker-kill", aimed: true })};; ${kills}`]).trials[1].faultsInJob).toBe(2);

@@ -12,7 +12,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
  * - for process 0: `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and
  *   `fault NAME TARGET MS`
  */
-export function roundOf(round: number, story: string, { profiler } = {}) {
+export function roundOf(round: number, story: string, { profiler, hasLock = false } = {}) {
   // Stories refer to a Lua script by its name instead of its hash.
   const trail = createJobCommandLog((hash) => hash);
   const events = [];
@@ -92,7 +92,7 @@ export function roundOf(round: number, story: string, { profiler } = {}) {
         value,
       };
       trail.note(request);
-      profiler?.noteRequest(request, false);
+      profiler?.noteRequest(request, hasLock);
     }
   }
   const effects = events.filter(({ op }) => op === "effect");
@@ -105,5 +105,6 @@ export function roundOf(round: number, story: string, { profiler } = {}) {
     round,
     events: [...events, ...followed].sort((a, b) => a.atNs - b.atNs),
     undone: trail.undone(effects),
+    findOwner: trail.findOwners(effects),
   };
 }
