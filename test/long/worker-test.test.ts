@@ -137,14 +137,21 @@ test.each([
   },
 );
 
-test.each([["in virtual time", ["--virtual", "--only-faults", "worker-kill"]]])(
-  "harness app is UNKNOWN %s if the log line given as --effect is printed only after the job's acknowledgement",
-  async (_, options) => {
-    const { result, text } = await runMailer("plain nothing", "--effect", "completed (.+)", ...options);
-    expect(result.status, text).toBe("unknown");
-    expect(text).toContain("after the job's acknowledgement");
-  },
-);
+const virtualKills = ["--effect", "completed (.+)", "--virtual", "--only-faults", "worker-kill", "--seed", "1"];
+
+test("harness app is UNKNOWN in virtual time if the log line given as --effect is printed only after the job's acknowledgement", async () => {
+  const { result, text } = await runMailer("plain nothing patient", ...virtualKills);
+  expect(result.status, text).toBe("unknown");
+  expect(text).toContain("after the job's acknowledgement");
+});
+
+// The worker in the test above shows that the advised option works.
+test("a job that BullMQ fails after two crashes is explained by maxStalledCount, and not by a lost log line", async () => {
+  const { result, text } = await runMailer("plain nothing", ...virtualKills);
+  expect(result.status, text).toBe("failed");
+  expect(text).toContain("Raise maxStalledCount");
+  expect(text).not.toContain("only its log line lost");
+});
 
 test("a scenario file's stub for an external service overrides the default stub", async () => {
   const stubs = saveScenario('export default { services: { "mail.example": () => Response.json({ message: {} }) } };');
