@@ -99,6 +99,27 @@ test.concurrent("a kill that cannot be timed after the worker's own effect is UN
   expect(one.states["exactly once"], one.why).toBe("violated");
 });
 
+const stages = `node ${fixture("leased-stages.mjs")}`;
+const killStages = ["--start", `${stages} add`, "--only-faults", "worker-kill"];
+
+test.concurrent("harness app kills a pipeline's second stage after its effect, although the effect names no worker", async ({
+  expect,
+}) => {
+  const log = join(home, "stages.log");
+  const effects = ["--effect-file", log, "--effect", "shipped (\\S+)", "--env", `LOG=${log}`];
+  const roles = ["--role", `pack=${stages} pack`, "--role", `ship=${stages} ship`];
+  const { states, why } = await runApp([...killStages, ...effects, ...roles], []);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("harness app does not add a batch with the same ids while a killed worker's job is still leased", async ({
+  expect,
+}) => {
+  const effects = ["--effect-command", `${stages} list`, "--env", "ATOMIC=1"];
+  const { exitCode, why } = await runApp([...killStages, ...effects], stages.split(" "));
+  expect(exitCode, why).toBe(0);
+});
+
 test.concurrent("a subscriber that does not resubscribe is reported as stuck, and harness replay reproduces it", async ({
   expect,
 }) => {

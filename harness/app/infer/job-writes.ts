@@ -26,22 +26,21 @@ export const matchesWrite = (request: Request, { kind, stage }: JobWrite): boole
   request.value !== "null" &&
   stage.every((word) => listArgumentWords(request).includes(word));
 
+const listSenders = (writes: readonly Request[]): number[] => [...new Set(writes.map(({ worker }) => worker))];
+
 /** The writes that were sent for at least half of the baseline's jobs, in order of their first use. */
 export function findJobWrites(writes: readonly Request[], jobs: number): JobWrite[] {
   const isUsual = ({ length }: readonly unknown[]) => jobs > 0 && length > 1 && 2 * length >= jobs;
   return [...groupBy(writes, kindOf)].flatMap(([kind, same]) => {
     if (!isUsual(same)) return [];
-    const workers = [...new Set(same.map(({ worker }) => worker))];
-    const words = same.map(listArgumentWords);
-    const uses = [...groupBy(words.flat(), String)];
+    const uses = [...groupBy(same.flatMap(listArgumentWords), String)];
     const states = uses.flatMap(([word, all]) => (isUsual(all) && all.length < same.length ? word : []));
-    const stages = [...groupBy(words, (own) => states.filter((word) => own.includes(word)).join())].filter(([, all]) =>
-      isUsual(all),
-    );
-    if (stages.length <= 1) return { kind, workers, stage: [], name: kind };
-    return stages.map(([text], index) => ({
+    const stageOf = (write: Request) => states.filter((word) => listArgumentWords(write).includes(word)).join();
+    const stages = [...groupBy(same, stageOf)].filter(([, all]) => isUsual(all));
+    if (stages.length <= 1) return { kind, workers: listSenders(same), stage: [], name: kind };
+    return stages.map(([text, all], index) => ({
       kind,
-      workers,
+      workers: listSenders(all),
       stage: text.split(",").filter(Boolean),
       name: `${kind} (stage ${index + 1})`,
     }));

@@ -203,7 +203,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const worked = new Set([...effects, ...listAnswers(events), ...holds, ...takes].map(({ worker }) => worker));
   const hasLeader = jobLocks.some(({ isLeaderLock }) => isLeaderLock);
   const canShowReturn = !hasLeader && (plan.work.from !== "command" || pollCommands.size > 0);
-  const consumerWorkers = [...jobHolds, ...takes].map(({ worker }) => worker);
+  const consumerWorkers = [...jobHolds, ...takes, ...findLastClaims(events)].map(({ worker }) => worker);
   return {
     ...facts,
     ...checkProducerRerun(plan, effects, listEffects(all).slice(effects.length), facts),
@@ -337,9 +337,18 @@ function findDequeues(events: readonly AppEvent[]): DequeuedJob[] {
   });
 }
 
+/** Finds the last claim of each job whose side effect names no worker. In a pipeline, such a job's dequeue belongs to the first stage. */
+function findLastClaims(events: readonly AppEvent[]): CommandEvent[] {
+  const commands = commandsByJob(events);
+  return listEffects(events)
+    .filter(({ worker }) => worker === 0)
+    .flatMap(({ job }) => commands.get(job)?.findLast((one) => one.worker > 0 && isClaim(one)) ?? []);
+}
+
+const isClaim = ({ detail }: CommandEvent): boolean => detail.gets && detail.does !== "reads";
+
 const findDequeueCommand = (commands: readonly CommandEvent[]): CommandEvent | undefined =>
-  commands.find(({ detail }) => detail.gets && detail.does !== "reads") ??
-  commands.findLast(({ detail }) => detail.gets);
+  commands.find(isClaim) ?? commands.findLast(({ detail }) => detail.gets);
 
 function measureProducerDurationMs(events: readonly AppEvent[]): number {
   const [end] = listMarks(events, "load-end");

@@ -34,6 +34,8 @@ export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 interface JobRequest {
   request: Request;
   deliversJob: boolean;
+  /** True if the job is a bare number that only occurs among the command's values, where it could as well be a count. */
+  mayBeCoincidence?: boolean;
 }
 
 /** The size limit for the stored commands. Above it, the older half is dropped. */
@@ -64,7 +66,13 @@ export function createJobCommandLog(
       const names = listJobAliases(name, label, withWord(name));
       return [...new Set([name, ...names].flatMap(withWord))]
         .filter((each) => mentionsJob(each, name, names))
-        .map((request) => ({ request, deliversJob: label !== undefined && replyHasJob(request, names) }))
+        .map(
+          (request): JobRequest => ({
+            request,
+            deliversJob: label !== undefined && replyHasJob(request, names),
+            mayBeCoincidence: hasNumberOnlyAsValue(request, name),
+          }),
+        )
         .concat(rows.about(rows.nameOf(job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })))
         .sort((a, b) => a.request.atNs - b.request.atNs);
     };
@@ -96,7 +104,10 @@ export function createJobCommandLog(
     },
     findOwners(effects) {
       const listRequests = indexByJob(effects);
-      return (job) => listRequests(job).findLast(({ request }) => isClaim(request))?.request.worker;
+      return (job) => {
+        const claims = listRequests(job).filter(({ request }) => isClaim(request));
+        return (claims.findLast(({ mayBeCoincidence }) => !mayBeCoincidence) ?? claims.at(-1))?.request.worker;
+      };
     },
     listWrites: (tick, fromNs, toNs, deliversJob) =>
       noted
@@ -247,6 +258,11 @@ function listJobAliases(job: string, label: string | undefined, requests: readon
 }
 
 const replyHasJob = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
+
+const hasNumberOnlyAsValue = ({ commands, texts }: Request, name: string): boolean =>
+  /^\d+$/.test(name) &&
+  commands.some(({ values }) => values.includes(name)) &&
+  ![...texts, ...commands.flatMap(({ keys }) => keys.flatMap(splitKey))].includes(name);
 
 /** Whether a Redis command or its reply mentions this job. A Lua script's keys are not searched for the job's number, as the queue's internal ids look the same. */
 const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>): boolean =>

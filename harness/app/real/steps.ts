@@ -172,7 +172,8 @@ async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, nee
       needsMore() &&
       activity.workedNs() > offeredNs &&
       areWorkersIdle(testbed, offeredNs, 0) &&
-      !(profile.reusesNames && (await readQueueSizes(testbed, false)).size > 0);
+      // A killed worker's job may wait in a set of any name. A new job with the same id would overwrite it.
+      !(profile.reusesNames && (await readQueueSizes(testbed, true)).size > 0);
     const isDue =
       work.from === "command"
         ? offeredNs === 0 || testbed.load.isClient() || (await isQueueDrained())

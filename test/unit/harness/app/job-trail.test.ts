@@ -68,3 +68,8 @@ test.each([
   );
   expect(["7", "8", "9", "other"].map(findOwner)).toEqual([owner, 2, undefined, undefined]);
 });
+
+test("a job that is a bare number belongs to the worker that locked it, and not to one that writes the same number as a value", () => {
+  const story = "1 1 SET lock:2 a NX -> OK;; 2 3 SET lock:3 b NX -> OK;; 3 3 HSET progress:3 step 2 -> :1;; 4 0 does 2";
+  expect(roundOf(2, story).findOwner("2")).toBe(1);
+});

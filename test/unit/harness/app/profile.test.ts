@@ -252,3 +252,19 @@ test("profiling takes a job's typical duration as the median of all measurements
 test("glob characters in a Redis key are escaped in a fault's key pattern", () => {
   expect(profileOf("0 GET a[b] -> 5;; 2 SET a[b] 6;; 3 does J").lateWrite.key).toBe("a\\[b\\]");
 });
+
+test("each stage of a pipeline is a consumer, and is killed only after its own writes", () => {
+  const story = [1, 2, 3, 4].map(
+    (n) => `${n}0 1 LPOP parcels -> p${n};; ${n}1 1 HSET status:p${n} stage pack -> :1
+      ${n}2 2 LPOP packed -> p${n};; ${n}3 2 HSET status:p${n} stage ship -> :0;; ${n}4 0 does p${n}`,
+  );
+  const profiler = createProfiler();
+  const { events } = roundOf(1, story.join(";;"), { profiler });
+  const facts = { idleKinds: new Set(), periodicCommands: new Map() };
+  const { consumerWorkers, jobWrites } = profiler.profileOf(plan, parseEvents(events), facts);
+  expect(consumerWorkers).toEqual([1, 2]);
+  expect(jobWrites.filter(({ stage }) => stage.length > 0)).toMatchObject([
+    { stage: ["pack"], workers: [1] },
+    { stage: ["ship"], workers: [2] },
+  ]);
+});
