@@ -96,27 +96,25 @@ export interface BaselineFacts {
 const MAX_AWAITED_TIMEOUT_MS = 120_000;
 /** A command must occur this often in the fault-free run to be treated as a regular part of a job. */
 const MIN_OCCURRENCES_OF_TYPICAL_COMMAND = 3;
-/** How far the estimated time of a command in MONITOR's output may differ from the proxy's time for it. */
-const MONITOR_TIME_ERROR_NS = 50e6;
 
 /** Collects the workers' commands during the fault-free run, and infers from them how the program locks, dequeues and finishes jobs. */
 export interface Profiler {
   statements: StatementProfiler;
 
-  noteRequest(request: Request, hasLock: boolean): void;
+  noteRequest(request: Request): void;
+  noteCommandUnderLock(command: Command): void;
   noteEffect(worker: number): void;
   profileOf(plan: AppPlan, events: readonly AppEvent[], facts: BaselineFacts): Profile;
 }
-
-type SentRequest = Request & { hasLock: boolean };
 
 const MAX_RECORDED_COMMANDS = 10_000;
 
 interface BaselineCommands {
   statements: StatementProfiler;
-  readsBeforeEffects: readonly SentRequest[];
+  readsBeforeEffects: readonly Request[];
+  readsUnderLock: readonly Command[];
   /** Each write that followed a read of its key by the same worker. */
-  changes: readonly { read: SentRequest; write: Command }[];
+  changes: readonly { read: Request; write: Command }[];
   writes: readonly Request[];
   withoutTtl: ReadonlySet<string>;
   usesKeys: boolean;
@@ -124,15 +122,19 @@ interface BaselineCommands {
 
 export function createProfiler(): Profiler {
   /** The last request of each worker, and its last request on each key. */
-  const latest = new Map<string, SentRequest>();
-  const readsBeforeEffects: SentRequest[] = [];
-  const changes: { read: SentRequest; write: Command }[] = [];
+  const latest = new Map<string, Request>();
+  const readsBeforeEffects: Request[] = [];
+  const readsUnderLock: Command[] = [];
+  const changes: { read: Request; write: Command }[] = [];
   const writes: Request[] = [];
   const withoutTtl = new Set<string>();
   const statements = new StatementProfiler();
   return {
     statements,
-    noteRequest(request, hasLock) {
+    noteCommandUnderLock(command) {
+      if (command.does === "reads" && readsUnderLock.length < MAX_RECORDED_COMMANDS) readsUnderLock.push(command);
+    },
+    noteRequest(request) {
       const { worker, commands, value } = request;
       if (value === "error") return;
 
@@ -150,7 +152,7 @@ export function createProfiler(): Profiler {
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
         withoutTtl.add(toSignatureWithReply(before[0]));
       if (latest.size > MAX_RECORDED_COMMANDS) latest.clear();
-      for (const place of [`${worker}`, ...places]) latest.set(place, { ...request, hasLock });
+      for (const place of [`${worker}`, ...places]) latest.set(place, request);
     },
     noteEffect(worker) {
       const last = latest.get(`${worker}`);
@@ -158,7 +160,7 @@ export function createProfiler(): Profiler {
     },
     profileOf(plan, events, facts) {
       const usesKeys = latest.size > 0;
-      const notes = { statements, readsBeforeEffects, changes, writes, withoutTtl, usesKeys };
+      const notes = { statements, readsBeforeEffects, readsUnderLock, changes, writes, withoutTtl, usesKeys };
       return makeProfile(plan, events, facts, notes);
     },
   };
@@ -173,7 +175,6 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const isLockOfOneJob = (key: string) =>
     jobLocks.some(({ name, isLeaderLock }) => !isLeaderLock && name === keyPattern(key));
   const allHolds = listLockHolds(events);
-  const jobHolds = allHolds.filter(({ key }) => isJobLock(key));
   const holds = allHolds.filter(({ key }) => isLockOfOneJob(key));
 
   const taken = findDequeues(events);
@@ -195,14 +196,18 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   ).filter(({ kind }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind));
   const claims = statements.findClaims(dequeueCommands, jobWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
-  function findLastRead(reads: readonly SentRequest[]): string | undefined {
-    const inJobs = reads.filter((read) => jobLocks.length === 0 || wasSentUnderLock(read, jobHolds));
+  const lockedReads = groupBy(notes.readsUnderLock, (command) => kindOf({ commands: [command] }));
+  const isUsualUnderLock = (command: Command) =>
+    (lockedReads.get(kindOf({ commands: [command] }))?.length ?? 0) >= effects.length / 2;
+  function findLastRead(reads: readonly Request[]): string | undefined {
+    const inJobs = reads.filter(({ commands }) => jobLocks.length === 0 || commands.every(isUsualUnderLock));
     return findMostFrequent(inJobs.map(kindOf), effects.length / 2);
   }
 
   const worked = new Set([...effects, ...listAnswers(events), ...holds, ...takes].map(({ worker }) => worker));
   const hasLeader = jobLocks.some(({ isLeaderLock }) => isLeaderLock);
   const canShowReturn = !hasLeader && (plan.work.from !== "command" || pollCommands.size > 0);
+  const jobHolds = allHolds.filter(({ key }) => isJobLock(key));
   const consumerWorkers = [...jobHolds, ...takes, ...findLastClaims(events)].map(({ worker }) => worker);
   return {
     ...facts,
@@ -231,19 +236,6 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     effectWorkers: [...new Set(effects.map(({ worker }) => worker))],
   };
 }
-
-/**
- * Whether a worker had a job's lock when it sent a request. The order of the reports is more precise than their times, but after a stall of
- * Holdfast, MONITOR's reports can overtake seconds of the proxy's. So both must agree.
- */
-const wasSentUnderLock = ({ hasLock, worker, atNs }: SentRequest, holds: readonly LockHold[]): boolean =>
-  hasLock &&
-  holds.some(
-    (hold) =>
-      hold.worker === worker &&
-      atNs > hold.grant.atNs - MONITOR_TIME_ERROR_NS &&
-      atNs < (hold.release?.atNs ?? hold.leaseEndNs) + MONITOR_TIME_ERROR_NS,
-  );
 
 /** Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks 30 s apart, which gives 90 s. */
 function estimateRedeliveryDelay(

@@ -121,7 +121,7 @@ export class CommandTracker {
     this.hasUsedKeys = true;
     if (this.deliversJob(request)) this.receivers.add(worker);
     this.trail.note(request);
-    profiler?.noteRequest(request, activity.currentJobState(worker) !== "none");
+    profiler?.noteRequest(request);
     for (const listener of this.listeners) listener(request);
     if (value === "error") return;
     this.noteAccepted(request);
@@ -148,13 +148,18 @@ export class CommandTracker {
     words: readonly string[],
     { worker, client, atNs }: { worker: number; client: string; atNs: number },
   ): void {
-    // From MONITOR, take only a worker's blocking reads. The proxy reports all other commands when their reply arrives, but a blocking read may never get one.
-    if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
+    const { profiler, activity } = this.options;
     const commands = readCommands([words], worker);
+    if (commands.length === 0) return;
     if (commands.some(isBlocking)) {
+      // The proxy reports a command when its reply arrives, but a blocking read may never get one.
       this.blocking.set(client, commands);
       this.noteAccepted({ worker, commands });
-    } else if (worker === 0 && !onlyReads({ commands })) {
+    } else if (worker > 0) {
+      // Only MONITOR shows commands in order with the lock operations. After a stall of Holdfast, the proxy's reports may be seconds apart from it.
+      activity.noteCommand(worker);
+      if (profiler && activity.currentJobState(worker) !== "none") profiler.noteCommandUnderLock(commands[0]!);
+    } else if (!onlyReads({ commands })) {
       for (const { keys } of commands) this.sharedKeys?.note("producer", keys, () => this.isFromProducer({ client }));
       if (this.foreign.length === MAX_PRODUCER_COMMANDS) this.foreign.pop();
       this.foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });

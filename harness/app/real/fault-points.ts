@@ -87,7 +87,7 @@ export function hasReachedFaultPoint(
   if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(toSignatureWithReply(one)));
   if (profile.jobLocks.length > 0 && holds.length === 0) return false;
   if (at === "last read" && profile.lastRead !== undefined) return held.some((one) => kindOf(one) === profile.lastRead);
-  if (profile.jobLocks.length > leaders.size) return holds.some((hold) => hold.sinceNs > sinceNs);
+  if (profile.jobLocks.length > leaders.size) return holds.some((hold) => isGrantHeld(hold, held, sinceNs));
   if (receivesJobs) return held.some(observation.deliversJob);
   // A fault cannot lose a job that has had its effect, so wait for a command of another job.
   if (!isOverdue && hasEffect(testbed, held, profile.reusesNames ? startedNs : 0)) return false;
@@ -97,6 +97,13 @@ export function hasReachedFaultPoint(
   const isInvisible = !(profile.usesKeys || holdsStatements || profile.producerUsesRedis);
   return holdsMessage(testbed, sinceNs) || (activity.workedNs() > startedNs && (isBusy || isInvisible || isOverdue));
 }
+
+/**
+ * Whether a worker has yet to learn that it has a lock. MONITOR may report a grant late, so its time alone does not show that. But if the
+ * grant's reply is held, so are those of all later commands.
+ */
+const isGrantHeld = (hold: HeldLock, held: readonly Request[], heldSinceNs: number): boolean =>
+  hold.sinceNs > heldSinceNs && hold.laterCommands < held.flatMap(({ commands }) => commands).length;
 
 /** Whether a Pub/Sub subscriber has a job waiting. It sends no dequeue command, so check whether the producer has published since its traffic was paused. */
 export const holdsMessage = ({ profile, observation }: ProfiledTestbed, heldSinceNs: number): boolean =>

@@ -29,6 +29,8 @@ export interface HeldLock {
   sinceNs: number;
   untilNs: number;
   renewedNs: number;
+  /** How many Redis commands the holder has sent since the one that acquired the lock. */
+  laterCommands: number;
 }
 
 /** The work that a worker has now: a job before its effect, a job after its effect, or none. */
@@ -80,7 +82,7 @@ export class Activity {
     const untilNs = atNs + leaseMs * 1e6;
     if (step === "granted" || step === "refused") this.noteReady(worker);
     if (step === "granted") {
-      this.held.set(key, { key, worker, incarnation, sinceNs: atNs, renewedNs: atNs, untilNs });
+      this.held.set(key, { key, worker, incarnation, sinceNs: atNs, renewedNs: atNs, untilNs, laterCommands: 0 });
       this.lastGrant.set(key, atNs);
     }
     if (step === "released") {
@@ -92,6 +94,11 @@ export class Activity {
     // A holder that tries to release its expired lock has finished its job.
     if (lock?.worker === worker && step === "too late") this.held.delete(key);
     if (lock && step === "extended") Object.assign(lock, { renewedNs: atNs, untilNs });
+  }
+
+  /** Redis has executed a worker's command. Calls must be in Redis's order with those of `noteLockStep`. */
+  noteCommand(worker: number): void {
+    for (const lock of this.held.values()) if (lock.worker === worker) lock.laterCommands += 1;
   }
 
   /** When this worker last worked. Without a worker: when any did. */

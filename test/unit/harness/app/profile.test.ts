@@ -15,7 +15,7 @@ import { roundOf } from "./story.ts";
  * Profiles a baseline in which two workers each run the story `job` twice.
  * In the story, `J` stands for the job, lines have no worker number, and times start at 0.
  */
-function profileOf(job: string, periodicCommands = new Map(), hasLock = false) {
+function profileOf(job: string, periodicCommands = new Map()) {
   const story = [1, 2, 3, 4].flatMap((n) =>
     job.split(";;").map((line) =>
       line
@@ -26,7 +26,7 @@ function profileOf(job: string, periodicCommands = new Map(), hasLock = false) {
     ),
   );
   const profiler = createProfiler();
-  const { events } = roundOf(1, story.join(";;"), { profiler, hasLock });
+  const { events } = roundOf(1, story.join(";;"), { profiler });
   return profiler.profileOf({ ...plan, workers: 2, work: { from: "program" } }, parseEvents(events), {
     idleKinds: new Set(),
     periodicCommands,
@@ -68,9 +68,9 @@ test.each([
   ["500 locks lock:J 1000;; 501 LRANGE active 0 -1 -> J;; 502 LREM active 1 J -> :1", "LRANGE active"],
   ["0 LRANGE active 0 -1 -> J;; 500 locks lock:J 1000;; 502 LREM active 1 J -> :1", undefined],
 ])(
-  "a read that is reported while its worker has a lock is part of the job only if it happened then (%s)",
+  "in a program with job locks, only a read under the lock is a point at which to pause a worker (%s)",
   (job, lastRead) => {
-    expect(profileOf(`${job};; 503 does J;; 504 unlocks lock:J`, new Map(), true).lastRead).toBe(lastRead);
+    expect(profileOf(`${job};; 503 does J;; 504 unlocks lock:J`).lastRead).toBe(lastRead);
   },
 );
 

@@ -12,7 +12,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
  * - for process 0: `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and
  *   `fault NAME TARGET MS`
  */
-export function roundOf(round: number, story: string, { profiler, hasLock = false } = {}) {
+export function roundOf(round: number, story: string, { profiler } = {}) {
   // Stories refer to a Lua script by its name instead of its hash.
   const trail = createJobCommandLog((hash) => hash);
   const events = [];
@@ -92,7 +92,9 @@ export function roundOf(round: number, story: string, { profiler, hasLock = fals
         value,
       };
       trail.note(request);
-      profiler?.noteRequest(request, hasLock);
+      profiler?.noteRequest(request);
+      const lastLockStep = events.findLast((one) => one.worker === worker && /acquire|release/.test(one.op));
+      if (lastLockStep?.op === "acquire") profiler?.noteCommandUnderLock(request.commands[0]);
     }
   }
   const effects = events.filter(({ op }) => op === "effect");
