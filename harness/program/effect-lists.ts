@@ -75,18 +75,24 @@ export function listRows(query: string, { address, awaitChange }: Database): Eff
   };
 }
 
+interface FollowedList {
+  caughtUp(): Promise<void>;
+  /** Resolves with a function that lists the lines that have been in every reading since now, but only if others have vanished. */
+  watchClearing(): Promise<() => Promise<string[]>>;
+  close(): Promise<void>;
+}
+
 /** Reports the lines that are new. What the list has at first was there before this round. */
-export async function followList(
-  list: EffectList,
-  onLine: (line: string) => void,
-): Promise<{ caughtUp(): Promise<void>; close(): Promise<void> }> {
+export async function followList(list: EffectList, onLine: (line: string) => void): Promise<FollowedList> {
   let known: Map<string, number> | undefined;
+  let survivors: string[] = [];
   async function readNew(): Promise<void> {
     const counts = new Map<string, number>();
     for (const line of (await list.read()).map((text) => text.trim()))
       if (line !== "") counts.set(line, (counts.get(line) ?? 0) + 1);
     for (const [line, count] of known ? counts : [])
       for (let seen = known?.get(line) ?? 0; seen < count; seen++) onLine(line);
+    survivors = survivors.filter((line) => counts.has(line));
     known = counts;
   }
   let reading = readNew();
@@ -109,6 +115,18 @@ export async function followList(
   })();
   return {
     caughtUp,
+    async watchClearing() {
+      // A fault may make the list unreadable for a while. That must not stop the producer.
+      const tryToRead = () =>
+        caughtUp().then(
+          () => true,
+          () => false,
+        );
+      await tryToRead();
+      const before = [...known!.keys()];
+      survivors = before;
+      return async () => ((await tryToRead()) && survivors.length < before.length ? survivors : []);
+    },
     async close() {
       over.abort();
       await following;

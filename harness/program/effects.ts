@@ -31,6 +31,11 @@ export interface EffectObserver {
   pausePolling(): () => void;
   /** Resolves when all effects that happened before now are known. Rejects if they cannot be read. */
   caughtUp(): Promise<void>;
+  /**
+   * Runs a producer that adds the same `jobs` every time, and may first delete their earlier effects. If it did, a job that is still listed
+   * afterwards has had its effect again between two readings.
+   */
+  watchRerun<End>(produce: () => Promise<End>, jobs: ReadonlySet<string>): Promise<End>;
   close(): Promise<void>;
 }
 
@@ -43,6 +48,7 @@ const unused: EffectObserver = {
   hang: () => () => {},
   pausePolling: () => () => {},
   async caughtUp() {},
+  watchRerun: (produce) => produce(),
   async close() {},
 };
 
@@ -70,7 +76,17 @@ export async function watchEffects(
   if (source.in === "output") return { ...unused, read };
   if (source.in === "file") return { ...unused, ...(await followFile(source.path, (line) => read(0, line))) };
   const list = source.in === "sql" ? listRows(source.query, database!) : listLines(source.command, shell!);
-  return { ...unused, ...(await followList(list, (line) => read(0, line))) };
+  const { watchClearing, ...followed } = await followList(list, (line) => read(0, line));
+  return {
+    ...unused,
+    ...followed,
+    async watchRerun(produce, jobs) {
+      const listSurvivors = await watchClearing();
+      const end = await produce();
+      for (const line of await listSurvivors()) if (jobs.has(jobIn(line, pattern) ?? "")) read(0, line);
+      return end;
+    },
+  };
 }
 
 /**

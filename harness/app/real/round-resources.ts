@@ -281,10 +281,15 @@ export class RoundResources {
         connect: (ioredis) => connectToServers(ioredis, servers),
       },
       work: "data" in plan.work ? { ...plan.work, data: this.programOf(0).fill(plan.work.data) } : plan.work,
-      runProducer: (command, signal) =>
-        options.producers.run(round, signal, () =>
-          runCommand(command, shell, { signal, onLine: producerOutput?.write }),
-        ),
+      runProducer(command, signal) {
+        const produce = () => runCommand(command, shell, { signal, onLine: producerOutput?.write });
+        const batch = profile?.reusesNames ? profile.names.batch : undefined;
+        return options.producers.run(
+          round,
+          signal,
+          batch ? () => observation.effects.watchRerun(produce, batch) : produce,
+        );
+      },
       http: balancer && { balancer, timeoutMs: chooseRequestTimeoutMs(options) },
       producedNs: observation.producedNs,
     });

@@ -149,7 +149,7 @@ async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> 
   if ((await readQueueSizes(testbed, false)).size > 0 || (await servers.stored.givenUp()).length > 0) return;
   throw new UsageError(
     "The same jobs were added again for the next round, but none of them had an effect. The program probably remembers them, for example in a database. " +
-      "Make the --start command clear that data first. Or give each job a new number: --start 'node enqueue.js {id}'." +
+      "Give each job a new number: --start 'node enqueue.js {id}'. Or make the --start command clear that data first." +
       quotedLines(workers.lastLines()),
     { code: "JOBS_KNOWN" },
   );

@@ -1,4 +1,4 @@
-import { appendFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -189,4 +189,19 @@ test("a command's output is complete even if Holdfast stalls right after the com
   while (!existsSync(`${marker}.done`));
   await exited;
   expect(lines).toEqual(["sent 1"]);
+});
+
+test.each([
+  ["is cleared, and one job is done again at once", "sent old\nsent 1\n", ["1"]],
+  ["keeps its lines", "sent old\nsent 1\nsent 2\n", []],
+])("when a batch is added again, only new effects count if the list of --effect-command %s", async (_, after, jobs) => {
+  const [supervisor, path] = [await startSupervisor({ runId: `rerun-${process.pid}` }), temporaryFile()];
+  onTestFinished(() => supervisor.close());
+  writeFileSync(path, "sent old\nsent 1\nsent 2\n");
+  writeFileSync(`${path}.next`, after);
+  const shell = { cwd: tmpdir(), env: process.env, supervisor };
+  const { watchRerun, names, close } = await watch({ in: "command", command: `cat ${path}`, pattern }, { shell });
+  await watchRerun(async () => renameSync(`${path}.next`, path), new Set(["1", "2"]));
+  await close();
+  expect(names()).toEqual(jobs);
 });
