@@ -118,7 +118,7 @@ interface Key {
 }
 
 /** A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly late. */
-const UNSURE_MS = 5;
+export const UNSURE_MS = 5;
 
 /** Reconstructs one Redis server's keys by replaying its command trace. */
 export class KeyspaceReplayer {

@@ -1,5 +1,6 @@
 import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
+import { UNSURE_MS } from "../../history/keys.ts";
 import { hasRole, queueWith } from "../../program/queues.ts";
 import {
   type AppEvent,
@@ -166,6 +167,8 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
   const byToken = new Map<string, LockHold>();
+  /** For each grant at the very moment of an expiry, the previous holder. Redis may have refused that attempt, and granted the next one. */
+  const expiringHolders = new Map<LockHold, string>();
   const holds: LockHold[] = [];
   for (const event of events.filter(isLockEvent)) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
@@ -181,6 +184,8 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
     if (op === "acquire") {
       const hold: LockHold = { key, worker, incarnation, grant: event, leaseEndNs };
       if (current) current.next = hold;
+      if (current && !current.release && Math.abs(atNs - current.leaseEndNs) <= UNSURE_MS * 1e6)
+        expiringHolders.set(hold, processOf(current));
       latest.set(key, hold);
       byToken.set(`${byProcess} ${event.token}`, hold);
       holds.push(hold);
@@ -191,7 +196,9 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
       current.release = event;
       // Another worker's delete is a bug only if that worker also competed for the lock, and either checked no token or shares the holder's token.
       const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
-      current.isStolen = isForeign && (detail.checked === false || tried.get(byProcess) === current.grant.token);
+      const mayBeOwner = expiringHolders.has(current) && expiringHolders.get(current) !== processOf(event);
+      current.isStolen =
+        isForeign && !mayBeOwner && (detail.checked === false || tried.get(byProcess) === current.grant.token);
     }
   }
   return holds;

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { listLockHolds } from "../../../../harness/app/infer/locks.ts";
 import { readRecord } from "../../../../harness/app/record/read-record.ts";
 import { parseRounds } from "../../../../harness/app/record/read-round.ts";
 import { GIVEN_STEP } from "../../../../harness/program/plan.ts";
@@ -385,3 +386,19 @@ test("a lost job whose name is known keeps that name, even if the list of unfini
   const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 9 0 mark copies-ended {"undone":["a"]}`;
   expect(read([story]).ledger.at(-1).name).toBe("7");
 });
+
+test.each([
+  ["another competitor, which may be the real holder", 1100.4, 3, false],
+  ["the previous holder", 1100.4, 1, true],
+  ["another competitor, if the grant is certain", 1200, 3, true],
+])(
+  "an unchecked delete of a lock that was granted around its expiry is a theft unless it may be the owner's: %s",
+  (_, grantMs, deleter, isStolen) => {
+    const round = roundOf(
+      2,
+      `100 1 locks lock:7 1000;; ${grantMs} 2 locks lock:7 1000;; 1210 3 locks lock:7 1000;; 1300 ${deleter} deletes lock:7`,
+    );
+    round.events[2].phase = "fail";
+    expect(listLockHolds(round.events)[1].isStolen).toBe(isStolen);
+  },
+);
