@@ -141,7 +141,8 @@ function describeDoubleDequeue(commands: readonly CommandEvent[]): string | unde
 }
 
 /** Explains how another worker acquired a lock before its holder had released it. */
-function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: LockHold): Cause {
+function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
+  const { endOf, workerEvents } = round;
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
   const next = (lost.next as LockHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${formatNanoseconds(leaseEndNs - renewal.atNs)})` : ""}`;
@@ -150,13 +151,15 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
+  // A targeted fault stops its worker from when the replies are held. On a busy machine, the lock may expire before the signal follows.
+  const faults = round.faults.filter((one) => (findHeldSinceNs(round, one) ?? one.startNs) < endNs);
   // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
   const during = faults
-    .filter((one) => isInterruptingFault(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
+    .filter((one) => isInterruptingFault(one) && one.endNs >= renewal.atNs)
     .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
   const end = endOf(processOf(lost));
   const ended = end && end.atNs < endNs ? end : undefined;
-  const own = faults.filter(({ process, startNs }) => process === processOf(lost) && startNs < endNs);
+  const own = faults.filter(({ process }) => process === processOf(lost));
   const fault = ended
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
@@ -177,6 +180,9 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   if (!fault) return { class: "lock too short", message: handOver };
   return { class: classifyFault(fault), message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
 }
+
+const findHeldSinceNs = ({ marks }: IndexedRound, fault: AppFault | undefined): number | undefined =>
+  marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
 
 function classifyFault({ name, effects }: AppFault): string {
   if (effects.worker === "stopped") return "worker stood still";
@@ -285,7 +291,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const end = round.endOf(process);
     if (!end || end.atNs > healedNs) continue;
     const fault = round.faults.find((one) => one.process === process && one.effects.worker !== "stopped");
-    const heldSinceNs = round.marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
+    const heldSinceNs = findHeldSinceNs(round, fault);
     const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const then = later

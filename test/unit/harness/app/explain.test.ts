@@ -66,6 +66,18 @@ describe("stopping a worker with SIGTERM, as a deploy does", () => {
 });
 
 describe("a job that ran twice", () => {
+  test.each([
+    [90, "worker stood still"],
+    [undefined, "lock too short"],
+  ])(
+    "is blamed on a pause that began after the lease only if the worker's replies were held before (since %s ms)",
+    (heldMs, cause) => {
+      const aimed = JSON.stringify({ fault: "f1200", heldSinceNs: heldMs && heldMs * 1e6 });
+      const story = `${lockOf7};; 1200 0 fault worker-stop worker:1 2800;; 1200 0 mark aimed ${aimed};; ${takeOver};; 4010 1 does 7`;
+      expect(judge(story).first.class).toBe(cause);
+    },
+  );
+
   test("is reported after a worker pause with a timeline of both acquires, the lease's end, the pause and both side effects", () => {
     const { first, jobs, takeOvers } = judge(paused);
     expect(jobs).toMatchObject({ expected: 1, done: 1, twice: 1, most: 2, lost: 0 });
