@@ -334,13 +334,13 @@ function findLastClaims(events: readonly AppEvent[]): CommandEvent[] {
   const commands = commandsByJob(events);
   return listEffects(events)
     .filter(({ worker }) => worker === 0)
-    .flatMap(({ job }) => commands.get(job)?.findLast((one) => one.worker > 0 && isClaim(one)) ?? []);
+    .flatMap(({ job }) => commands.get(job)?.findLast((one) => one.worker > 0 && isDequeueWrite(one)) ?? []);
 }
 
-const isClaim = ({ detail }: CommandEvent): boolean => detail.gets && detail.does !== "reads";
+const isDequeueWrite = ({ detail }: CommandEvent): boolean => detail.gets && detail.does !== "reads";
 
 const findDequeueCommand = (commands: readonly CommandEvent[]): CommandEvent | undefined =>
-  commands.find(isClaim) ?? commands.findLast(({ detail }) => detail.gets);
+  commands.find(isDequeueWrite) ?? commands.findLast(({ detail }) => detail.gets);
 
 function measureProducerDurationMs(events: readonly AppEvent[]): number {
   const [end] = listMarks(events, "load-end");

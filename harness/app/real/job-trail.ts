@@ -105,7 +105,7 @@ export function createJobCommandLog(
     findOwners(effects) {
       const listRequests = indexByJob(effects);
       return (job) => {
-        const claims = listRequests(job).filter(({ request }) => isClaim(request));
+        const claims = listRequests(job).filter(({ request }) => isWriteOrRowLock(request));
         return (claims.findLast(({ mayBeCoincidence }) => !mayBeCoincidence) ?? claims.at(-1))?.request.worker;
       };
     },
@@ -149,7 +149,7 @@ const storesOrMovesData = ({ commands }: Request): boolean => commands.some(({ d
 const isDequeue = (request: Request): boolean =>
   request.worker > 0 && request.texts.length > 0 && storesOrMovesData(request);
 /** Whether a worker has changed data or locked a row. A refused claim changes nothing, and its reply is nil or 0. */
-const isClaim = (request: Request): boolean =>
+const isWriteOrRowLock = (request: Request): boolean =>
   request.worker > 0 &&
   ![0, "null", "error"].includes(request.value ?? "") &&
   (!onlyReads(request) || (isStatement(request) && /\bFOR (NO KEY )?UPDATE\b/i.test(request.sql)));
