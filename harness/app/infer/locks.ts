@@ -167,7 +167,7 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
   const byToken = new Map<string, LockHold>();
-  /** For each grant at the very moment of an expiry, the previous holder. Redis may have refused that attempt, and granted the next one. */
+  /** Maps each hold that began within UNSURE_MS of an expiry to the previous holder. MONITOR cannot show whether Redis granted such a lock. */
   const expiringHolders = new Map<LockHold, string>();
   const holds: LockHold[] = [];
   for (const event of events.filter(isLockEvent)) {

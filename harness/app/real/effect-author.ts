@@ -14,7 +14,7 @@ export function watchEffectsOf(testbed: ProfiledTestbed, worker: number): () => 
     const effects = listEffects(recorder.events.slice(readEvents));
     readEvents = recorder.events.length;
     const jobs = effects.flatMap((effect) => (effect.worker === 0 ? effect.job : []));
-    // The job's current owner counts. The held worker's lease may have expired, and another worker may have taken the job over.
+    // Credit each effect to its job's latest owner, because another worker may have taken the job over while this one was held.
     const owners = jobs.length > 0 ? observation.findOwners(jobs) : [];
     const authors = [
       ...effects.map((effect) => effect.worker),

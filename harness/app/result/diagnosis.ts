@@ -151,7 +151,7 @@ function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
-  // A targeted fault stops its worker from when the replies are held. On a busy machine, the lock may expire before the signal follows.
+  // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may expire before the signal is sent.
   const faults = round.faults.filter((one) => (findHeldSinceNs(round, one) ?? one.startNs) < endNs);
   // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
   const during = faults
