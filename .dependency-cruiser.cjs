@@ -2,7 +2,7 @@
 const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 
-const SUBJECTS = "lock|app|scenario|converge";
+const SUBJECTS = "lock|jobs|races|converge";
 
 /** @type {import('dependency-cruiser').IConfiguration} */
 module.exports = {
@@ -28,7 +28,7 @@ module.exports = {
       to: {
         path: "^(harness|workloads)/",
         pathNot:
-          "^harness/((results|statistics|contracts|verdict)/|(lock/checks|converge/oracles)/registry[.]ts|(app/result/finding-texts|converge/oracles/diagnosis|core/collections)[.]ts)",
+          "^harness/((results|statistics|contracts|verdict)/|(lock/checks|converge/oracles)/registry[.]ts|(jobs/result/finding-texts|converge/oracles/diagnosis|core/collections)[.]ts)",
       },
     },
     {
@@ -58,8 +58,15 @@ module.exports = {
     {
       name: "no-subject-imports-another",
       severity: "error",
-      from: { path: `^harness/(${SUBJECTS})/` },
+      from: { path: "^harness/(lock|races|converge)/" },
       to: { path: `^harness/(${SUBJECTS})/`, pathNot: "^harness/$1/" },
+    },
+    {
+      // The test of jobs uses the holds, baselines and controls of the race search.
+      name: "jobs-import-only-races",
+      severity: "error",
+      from: { path: "^harness/jobs/" },
+      to: { path: "^harness/(lock|converge)/" },
     },
     {
       name: "shared-parts-know-no-subject",
@@ -71,7 +78,7 @@ module.exports = {
       name: "core-and-results-know-no-engine",
       severity: "error",
       from: { path: "^harness/(core|statistics|results|verdict)/" },
-      to: { path: "^harness/(simulation|program|search|traffic|faults|redis|postgres)/" },
+      to: { path: "^harness/(simulation|service|search|traffic|faults|redis|postgres)/" },
     },
     {
       name: "history-and-redis-know-no-faults",
@@ -83,22 +90,22 @@ module.exports = {
       name: "real-runs-know-no-simulation",
       severity: "error",
       from: {
-        path: "^harness/(postgres|redis|traffic|search|program|app|scenario)/",
-        pathNot: "^harness/(program|app|scenario)/virtual/",
+        path: "^harness/(postgres|redis|traffic|search|service|jobs|races)/",
+        pathNot: "^harness/(service|jobs|races)/virtual/",
       },
-      to: { path: "^harness/(simulation|program/virtual)/" },
+      to: { path: "^harness/(simulation|service/virtual)/" },
     },
     {
       name: "servers-know-no-search",
       severity: "error",
       from: { path: "^harness/(postgres|redis|faults|traffic)/" },
-      to: { path: "^harness/(search|program)/" },
+      to: { path: "^harness/(search|service)/" },
     },
     {
       name: "searches-know-no-program",
       severity: "error",
       from: { path: "^harness/(search|simulation)/" },
-      to: { path: "^harness/program/" },
+      to: { path: "^harness/service/" },
     },
     {
       // A contract may be a schema, from which its type is inferred.
@@ -111,14 +118,14 @@ module.exports = {
       // No diagnosis, and no guess about locks or queues, can change a verdict.
       name: "app-judge-reads-only-its-record",
       severity: "error",
-      from: { path: "^harness/app/judge/" },
-      to: { pathNot: "^harness/(app/judge/|verdict/|core/(collections|words)[.]ts)" },
+      from: { path: "^harness/jobs/judge/" },
+      to: { pathNot: "^harness/(jobs/judge/|verdict/|core/(collections|words)[.]ts)" },
     },
     {
       name: "scenarios-are-played-and-judged-on-any-testbed",
       severity: "error",
-      from: { path: "^harness/scenario/(play|judge)/" },
-      to: { path: "^harness/scenario/(virtual|real|search)/" },
+      from: { path: "^harness/(races/(play[.]ts|judge/)|service/scenario/)" },
+      to: { path: "^harness/(races/(virtual|real|search)|service/host)/" },
     },
     {
       name: "checks-and-statistics-do-no-io",

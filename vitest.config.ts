@@ -10,7 +10,7 @@ const isolated = [
   "harness/lock/virtual/**/*.test.ts",
   "harness/commands/merge/*.test.ts",
   "harness/core/secret-shapes.test.ts",
-  "harness/app/profile.test.ts",
+  "harness/jobs/profile.test.ts",
 ];
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */

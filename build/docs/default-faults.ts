@@ -1,4 +1,4 @@
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../harness/app/default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../harness/jobs/default-faults.ts";
 import { code, table } from "./markdown.ts";
 
 interface Explanation {

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from "node:util";
-import { listDefaultFaultsImplementedBy } from "../../harness/app/default-faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import { LOCK_SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
 import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
+import { listDefaultFaultsImplementedBy } from "../../harness/jobs/default-faults.ts";
 import { defaultFaultsSection } from "./default-faults.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 

@@ -1,4 +1,3 @@
-import { appOptions } from "../../harness/app/options.ts";
 import {
   ALWAYS_ACCEPTED_OPTION_VALUES,
   APP_MODE_REQUIREMENTS,
@@ -9,6 +8,7 @@ import {
   REUSED_PROCESSES_MODE,
 } from "../../harness/commands/app/modes.ts";
 import { flagName } from "../../harness/core/config/option.ts";
+import { appOptions } from "../../harness/jobs/options.ts";
 import { code, table } from "./markdown.ts";
 
 /** The four modes of `harness app`. */

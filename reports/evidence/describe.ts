@@ -1,7 +1,7 @@
-import { appFindingTexts } from "../../harness/app/result/finding-texts.ts";
 import type { Evidence, FindingClass } from "../../harness/contracts/check.ts";
 import { commandText, type TraceDetail } from "../../harness/contracts/history.ts";
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
+import { appFindingTexts } from "../../harness/jobs/result/finding-texts.ts";
 import { checkRegistry, findingClassOf } from "../../harness/lock/checks/registry.ts";
 import {
   capitalizeFirstWord,

@@ -7,7 +7,7 @@ import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { preparePostgresRuntime } from "../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../harness/postgres/find.ts";
 import { startPostgres } from "../../harness/postgres/server.ts";
-import { createClient } from "../../harness/scenario/play/client.ts";
+import { createClient } from "../../harness/service/scenario/client.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { BASE, findParseProject } from "./large-service.ts";
 import giteaScenario from "./programs/gitea.scenario.mjs";

@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { RECONNECT_MS } from "../../harness/app/trial/recovery-bound.ts";
+import { RECONNECT_MS } from "../../harness/jobs/trial/recovery-bound.ts";
 import { differingRows, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /**

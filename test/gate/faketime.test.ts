@@ -2,10 +2,10 @@ import { rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { MovedClock } from "../../harness/program/moved-clock.ts";
 import { prepareFaketime } from "../../harness/redis/faketime.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { thisMachine } from "../../harness/redis/find-system.ts";
+import { MovedClock } from "../../harness/service/moved-clock.ts";
 
 // Debian links Redis against jemalloc, which deadlocks with libfaketime.
 test.runIf(process.platform === "linux")(

@@ -6,7 +6,7 @@ import { pipe, wrapSocketAsByteConnection } from "../../harness/core/wire.ts";
 import { socketIn } from "../../harness/postgres/address.ts";
 import { postgresSetupSchema } from "../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import { relay, TcpListenerGroup } from "../../harness/scenario/real/ports.ts";
+import { relay, TcpListenerGroup } from "../../harness/service/host/ports.ts";
 import { Link } from "../../harness/traffic/link.ts";
 
 const supervisor = await startSupervisor({ runId: `held-commit-${process.pid}` });

@@ -4,7 +4,7 @@ import { execa } from "execa";
 import { createTransport } from "nodemailer";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { makeCertificate } from "../../harness/core/tls/certificate.ts";
-import { serveMail } from "../../harness/scenario/mail/entry.ts";
+import { serveMail } from "../../harness/service/providers/mail/entry.ts";
 import { findPython } from "../support/interpreters.ts";
 import { until } from "../support/run-harness.ts";
 

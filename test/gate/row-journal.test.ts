@@ -3,7 +3,7 @@ import { afterAll, expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { postgresSetupSchema } from "../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import { Databases } from "../../harness/scenario/real/data.ts";
+import { Databases } from "../../harness/service/data/data.ts";
 
 const SCHEMA = `
 create table "Odd Name" (id int generated always as identity primary key, r text unique, n float8, c json, x bytea, t timestamptz, j int[],

@@ -4,8 +4,8 @@ import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { resolveDistFile } from "../../harness/core/folders.ts";
 import { encode, encodeStartup } from "../../harness/postgres/protocol.ts";
-import { SourceLineFinder } from "../../harness/scenario/real/places.ts";
-import { SETTINGS_VARIABLE } from "../../harness/scenario/real/preload/settings.ts";
+import { SourceLineFinder } from "../../harness/service/host/places.ts";
+import { SETTINGS_VARIABLE } from "../../harness/service/host/preload/settings.ts";
 
 const CLIENT = `let socket;
 process.on("message", ({ port, bytes }) => {
@@ -23,7 +23,7 @@ async function listen() {
 test("a database connection opened while Holdfast captures source lines still works after capturing ends", async () => {
   const [control, database] = [await listen(), await listen()];
   const env = { [SETTINGS_VARIABLE]: JSON.stringify({ placesPort: control.address().port }) };
-  const preload = resolveDistFile("harness/scenario/real/preload/entry.js");
+  const preload = resolveDistFile("harness/service/host/preload/entry.js");
   const child = execa(process.execPath, ["--require", preload, "-e", CLIENT], { env, ipc: true, reject: false });
   onTestFinished(() => void child.kill());
   const send = async (message) => (await Promise.all([child.getOneMessage(), child.sendMessage(message)]))[0];

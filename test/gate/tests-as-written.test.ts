@@ -7,8 +7,8 @@ import { text } from "node:stream/consumers";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { listInstalledFrameworks, TEST_SETUP_SNIPPETS } from "../../harness/scenario/recorded/frameworks.ts";
-import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
+import { listInstalledFrameworks, TEST_SETUP_SNIPPETS } from "../../harness/races/recorded/frameworks.ts";
+import { prepareForwarding } from "../../harness/races/recorded/own-process.ts";
 import { project } from "../support/simulations/project.ts";
 
 /** Runs a test command as `--tests` does, against a service that records the requests it receives. */

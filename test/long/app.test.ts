@@ -1,6 +1,6 @@
 // Tests of `harness app` that need real processes and servers: fault targeting, what the proxy and MONITOR observe, and how programs are
 // started and stopped.
-// Trial logic is tested on a fake clock in gate/harness/app/trial.test.ts, and verdicts in gate/app-virtual.test.ts.
+// Trial logic is tested on a fake clock in gate/harness/jobs/trial.test.ts, and verdicts in gate/app-virtual.test.ts.
 // The longest tests come first, so that the others run while they wait.
 import { spawnSync } from "node:child_process";
 import { join, resolve } from "node:path";

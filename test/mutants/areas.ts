@@ -39,29 +39,25 @@ export const areas: Area[] = [
   { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
   {
     sources: ["compare", "drift", "idle", "judge", "noise", "orders", "times"].map(
-      (name) => `harness/scenario/judge/${name}.ts`,
+      (name) => `harness/races/judge/${name}.ts`,
     ),
-    tests: [`${unit}/scenario/judge.test.ts`],
+    tests: [`${unit}/races/judge.test.ts`],
   },
-  { sources: ["harness/app/infer"], tests: [`${unit}/app/*.test.ts`] },
+  { sources: ["harness/jobs/infer"], tests: [`${unit}/jobs/*.test.ts`] },
   {
-    sources: [
-      "harness/scenario/crash/judge.ts",
-      "harness/scenario/crash/stored-job.ts",
-      "harness/program/clock-jumps.ts",
-    ],
-    tests: [`${unit}/scenario/crash-judge.test.ts`],
+    sources: ["harness/jobs/stepped/judge.ts", "harness/jobs/stepped/stored-job.ts", "harness/service/clock-jumps.ts"],
+    tests: [`${unit}/jobs/crash-judge.test.ts`],
   },
-  { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
+  { sources: ["harness/jobs/judge"], tests: [`${unit}/jobs/judge.test.ts`] },
   {
-    sources: ["harness/program/effects.ts", "harness/program/effect-lists.ts"],
-    tests: [`${unit}/program/effects.test.ts`, `${unit}/program/effect-sources.test.ts`],
+    sources: ["harness/service/effects.ts", "harness/service/effect-lists.ts"],
+    tests: [`${unit}/service/effects.test.ts`, `${unit}/service/effect-sources.test.ts`],
   },
   {
     sources: ["ledger", "read-record", "read-round", "incidents"]
-      .map((name) => `harness/app/record/${name}.ts`)
-      .concat("harness/program/record/recorder.ts"),
-    tests: ["app/ledger", "program/recorder", "app/read-record", "app/explain"].map(
+      .map((name) => `harness/jobs/record/${name}.ts`)
+      .concat("harness/service/record/recorder.ts"),
+    tests: ["jobs/ledger", "service/recorder", "jobs/read-record", "jobs/explain"].map(
       (name) => `${unit}/${name}.test.ts`,
     ),
   },

@@ -1,7 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
-import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import { storedRunOptions } from "../../commands/config/common-options.ts";
 import { baseFolderOfOption } from "../../commands/config/config-file.ts";
 import type { CommandIo } from "../../commands/io.ts";
@@ -21,18 +20,19 @@ import { flag } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { explainIncompleteHistory, truncatedLineWarnings } from "../../history/read.ts";
+import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckMatrixCells } from "../../lock/matrix/judge-stored.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { recheckStoredRun } from "../../lock/result/recheck.ts";
-import { appPlanSchema } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { acceptedFindingsOfResult, applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, serializeResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { appPlanSchema } from "../../service/plan.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
 export const command = defineCommand({

@@ -1,6 +1,5 @@
 // The simulation that `harness init` makes from a run of `harness app`.
 import { join, relative, sep } from "node:path";
-import { chooseFaults } from "../../app/virtual/faults.ts";
 import { chooseAppRunMode } from "../../commands/app/modes.ts";
 import { listUnsupportedFaults, unsupportedRunError } from "../../commands/app/obstacles.ts";
 import { readPostgresSetup } from "../../commands/app/postgres.ts";
@@ -8,6 +7,7 @@ import { appOptionTable } from "../../commands/app/request.ts";
 import type { StoredAppArguments } from "../../commands/app/stored-options.ts";
 import { extractServiceOptions } from "../../commands/app/virtual/read-options.ts";
 import { flagName, resolveOptions } from "../../core/config/option.ts";
+import { chooseFaults } from "../../jobs/virtual/faults.ts";
 import type { Template } from "./templates.ts";
 
 /** @param folder where the file goes. The run was started in `cwd` */

@@ -3,7 +3,6 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
-import { appOptions } from "../../app/options.ts";
 import { type AppRunMode, chooseAppRunMode, toggleVirtualTimeMode } from "../../commands/app/modes.ts";
 import { listUnsupportedRunReasons } from "../../commands/app/obstacles.ts";
 import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-options.ts";
@@ -14,6 +13,7 @@ import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
+import { appOptions } from "../../jobs/options.ts";
 import { realRunOnlyOptions } from "../../lock/options.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";

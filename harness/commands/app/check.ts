@@ -1,8 +1,8 @@
 import { randomInt } from "node:crypto";
-import { appOptions } from "../../app/options.ts";
-import { virtualOptions } from "../../app/virtual/options.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
+import { appOptions } from "../../jobs/options.ts";
+import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { CommandRequestContext } from "../request.ts";
 import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./contradictions.ts";

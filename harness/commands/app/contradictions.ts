@@ -1,8 +1,9 @@
 // Rejects invalid combinations of `harness app` options. Error messages suggest only options that the user can actually add.
-import type { appOptions } from "../../app/options.ts";
+
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
-import { type AppPlan, listCommands, listRoles } from "../../program/plan.ts";
+import type { appOptions } from "../../jobs/options.ts";
+import { type AppPlan, listCommands, listRoles } from "../../service/plan.ts";
 import { type AppRunMode, modeRejectsOption } from "./modes.ts";
 
 export type AppOptionValues = OptionValues<typeof appOptions>;

@@ -1,22 +1,22 @@
 // Kills the worker at each step of one job. This test starts its own servers, and runs before the timed fault trials.
 
 import { join } from "node:path";
-import { chooseExtraPort } from "../../app/real/servers.ts";
 import { HarnessError, invalidOptionsError } from "../../core/errors.ts";
 import { killUserPrograms } from "../../core/supervisor/parent.ts";
-import type { RedisInstallation } from "../../redis/find-system.ts";
-import type { CrashSteps } from "../../results/app-schema.ts";
+import { chooseExtraPort } from "../../jobs/outages/servers.ts";
 import {
   killAtEachStep,
   type PreparedJob,
   prepareJob,
   type SaveSteps,
   type ShowActivity,
-} from "../../scenario/crash/search.ts";
-import { CrashTestbed } from "../../scenario/crash/testbed.ts";
-import { FailingJob } from "../../scenario/jobs/first-run.ts";
-import { JobSource, type JobSummary } from "../../scenario/jobs/source.ts";
-import { Deployment } from "../../scenario/real/deployment.ts";
+} from "../../jobs/stepped/search.ts";
+import { FailingJob } from "../../jobs/stepped/source/first-run.ts";
+import { JobSource, type JobSummary } from "../../jobs/stepped/source/source.ts";
+import { CrashTestbed } from "../../jobs/stepped/testbed.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import type { CrashSteps } from "../../results/app-schema.ts";
+import { Deployment } from "../../service/host/deployment.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { type AppTestEnvironmentOptions, openAppTestEnvironment } from "./surroundings.ts";

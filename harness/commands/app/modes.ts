@@ -1,10 +1,11 @@
 // Defines the modes of `harness app`. The help, option validation, `--dry-run`, `init --ci` and
 // docs/reference/commands.md all use this table.
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../app/default-faults.ts";
-import type { appOptions } from "../../app/options.ts";
-import { virtualOptions } from "../../app/virtual/options.ts";
+
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
-import { listScenarioFaults } from "../../scenario/search/faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../jobs/default-faults.ts";
+import type { appOptions } from "../../jobs/options.ts";
+import { virtualOptions } from "../../jobs/virtual/options.ts";
+import { listScenarioFaults } from "../../races/search/faults.ts";
 
 export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;
 

@@ -1,14 +1,14 @@
 // Finds the reasons why a mode of `harness app` cannot run a program, and suggests fixes that would be accepted.
 
 import { resolve } from "node:path";
-import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../app/default-faults.ts";
-import { appOptions } from "../../app/options.ts";
-import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../app/real/ticks.ts";
 import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { explainFixedClock } from "../../program/fixed-clock.ts";
-import { type AppPlan, listRoles } from "../../program/plan.ts";
+import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../jobs/default-faults.ts";
+import { appOptions } from "../../jobs/options.ts";
+import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../jobs/outages/ticks.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
+import { explainFixedClock } from "../../service/fixed-clock.ts";
+import { type AppPlan, listRoles } from "../../service/plan.ts";
 import {
   ALWAYS_ACCEPTED_OPTION_VALUES,
   type APP_MODE_REQUIREMENTS,
@@ -91,7 +91,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): UnsupportedRunReaso
 
 async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<UnsupportedRunReason | undefined> {
   // Imported lazily, because it pulls in the simulation's module loader, which real processes do not need.
-  const { explainNonNode, NODE_REMEDY } = await import("../../program/virtual/node-command.ts");
+  const { explainNonNode, NODE_REMEDY } = await import("../../service/virtual/node-command.ts");
   const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
   for (const command of [...listRoles(plan).map((role) => role.command), ...lines.map((line) => [line])]) {
     const problem = explainNonNode(command, cwd, plan.env);

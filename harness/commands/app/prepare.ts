@@ -1,8 +1,8 @@
 import { isSetByUser } from "../../core/config/option.ts";
-import { PROVIDER_FAULTS } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
+import { PROVIDER_FAULTS } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import { type NetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { CommandRequestContext } from "../request.ts";

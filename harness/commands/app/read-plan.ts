@@ -1,8 +1,8 @@
 import { z } from "zod";
-import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../app/infer/guess.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
-import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program/plan.ts";
-import { parseTimetable } from "../../program/timetable.ts";
+import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../jobs/infer/guess.ts";
+import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../service/plan.ts";
+import { parseTimetable } from "../../service/timetable.ts";
 import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
 import { planRedelivery, planWorkerTest, shouldKillAtEachJobStep } from "./redelivery-plan.ts";

@@ -2,10 +2,10 @@
 
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
+import { FailingJob } from "../../jobs/stepped/source/first-run.ts";
+import type { JobSummary } from "../../jobs/stepped/source/source.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
-import { FailingJob } from "../../scenario/jobs/first-run.ts";
-import type { JobSummary } from "../../scenario/jobs/source.ts";
 import type { CommandIo } from "../io.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { recordSimulationRun } from "../simulation/run.ts";

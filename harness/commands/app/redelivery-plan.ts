@@ -1,8 +1,9 @@
 // Decides whether `harness app` tests redelivery and worker crashes step by step on a single job, before it injects the other
 // faults.
-import type { DefaultFaultName } from "../../app/default-faults.ts";
+
 import { invalidOptionsError } from "../../core/errors.ts";
-import { type AppPlan, PROVIDER_FAULTS, WORKER_FAULTS } from "../../program/plan.ts";
+import type { DefaultFaultName } from "../../jobs/default-faults.ts";
+import { type AppPlan, PROVIDER_FAULTS, WORKER_FAULTS } from "../../service/plan.ts";
 import type { AppOptionValues } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
 

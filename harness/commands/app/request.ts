@@ -1,11 +1,11 @@
-import { appOptions } from "../../app/options.ts";
-import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
-import { virtualOptions } from "../../app/virtual/options.ts";
 import { type ResolvedOptions, shellCommand } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
+import { appOptions } from "../../jobs/options.ts";
+import { expandAppFaults, makeFaultContext } from "../../jobs/outages/fault-language.ts";
+import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
-import type { AppPlan } from "../../program/plan.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { readFaultOptions } from "../lock/request.ts";

@@ -1,6 +1,6 @@
 // Request building shared by both searches of `harness app`: in virtual time and on reused processes.
 import { relative } from "node:path";
-import { chooseFaults } from "../../app/virtual/faults.ts";
+import { chooseFaults } from "../../jobs/virtual/faults.ts";
 import { resolveCommandOptions } from "../request.ts";
 import { findSimulation } from "../simulation/find.ts";
 import { readShardOption, type SimulationRequest } from "../simulation/request.ts";

@@ -1,11 +1,12 @@
 // Avoids conflicts on port 6379, where a run also serves its test Redis. If that port is taken, the run moves to a private network.
-import { DEFAULT_REDIS_PORT } from "../../app/real/servers.ts";
+
 import { isSetByUser } from "../../core/config/option.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
 import { findUserServerAddresses, listAllowedEndpoints } from "../../core/own-servers/own-servers.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { tryReservePort } from "../../core/ports.ts";
-import { listCommands } from "../../program/plan.ts";
+import { DEFAULT_REDIS_PORT } from "../../jobs/outages/servers.ts";
+import { listCommands } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { ValidatedAppCommand } from "./request.ts";
 

@@ -1,9 +1,9 @@
 // Names the tests that the options of `harness app` remove from a run, for `--dry-run` and for the result.
 // Tests that turn out not to apply to the program are added during the run.
 
-import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { ORDINARY_EVENTS_TEST } from "../../contracts/command-fault.ts";
-import type { AppPlan } from "../../program/plan.ts";
+import type { DefaultFaultName } from "../../jobs/default-faults.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import type { AppOptionValues } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
 import {

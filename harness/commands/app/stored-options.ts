@@ -1,9 +1,9 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { tryReadJsonFile } from "../../core/text-file.ts";
-import { type AppPlan, appPlanSchema } from "../../program/plan.ts";
 import { PLAN_FILE } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
+import { type AppPlan, appPlanSchema } from "../../service/plan.ts";
 import { commonOptions } from "../config/common-options.ts";
 
 /** The options and command that the user passed to `harness app`. Secrets are replaced by `{secret:NAME}`. */

@@ -1,8 +1,6 @@
 // The environment of the tested program: a private PostgreSQL, and variables that redirect it from the user's servers to private
 // ones.
 
-import type { ServerSetOptions } from "../../app/real/lanes.ts";
-import { openMovedClock } from "../../app/real/ticks.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
@@ -22,12 +20,14 @@ import { warnOfUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { registerSecret } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import type { ServerSetOptions } from "../../jobs/outages/lanes.ts";
+import { openMovedClock } from "../../jobs/outages/ticks.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
-import type { Database } from "../../program/effect-lists.ts";
-import type { MovedClock } from "../../program/moved-clock.ts";
-import { type AppPlan, listCommands } from "../../program/plan.ts";
+import type { Database } from "../../service/effect-lists.ts";
+import type { MovedClock } from "../../service/moved-clock.ts";
+import { type AppPlan, listCommands } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { setUpDatabase } from "./set-up-database.ts";

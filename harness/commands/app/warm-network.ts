@@ -3,7 +3,7 @@
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { findNamespaceLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
-import { type AppPlan, listRoles } from "../../program/plan.ts";
+import { type AppPlan, listRoles } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 
 const REACHES_PROVIDERS =

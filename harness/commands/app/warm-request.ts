@@ -1,4 +1,4 @@
-import { chooseJobOptions } from "../../program/job-options.ts";
+import { chooseJobOptions } from "../../service/queues/job-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { isRedeliveryTestRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";

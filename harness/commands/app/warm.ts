@@ -2,20 +2,20 @@
 // redelivery test.
 
 import { join } from "node:path";
-import { chooseExtraPort } from "../../app/real/servers.ts";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { UntestableJob } from "../../scenario/jobs/first-run.ts";
-import { JobSource, type JobSummary } from "../../scenario/jobs/source.ts";
-import { type ActionSource, RealTimeRunner } from "../../scenario/real/runner.ts";
-import { openScenarioFile } from "../../scenario/real/scenario-source.ts";
-import { RecordedRequestSource } from "../../scenario/recorded/source.ts";
-import type { JobRedeliveryOptions } from "../../scenario/search/job-search.ts";
-import { replayScenario } from "../../scenario/search/replay.ts";
-import { createUntestedRouteRow } from "../../scenario/search/routes.ts";
-import { ScenarioSearch } from "../../scenario/search/search.ts";
+import { chooseExtraPort } from "../../jobs/outages/servers.ts";
+import { UntestableJob } from "../../jobs/stepped/source/first-run.ts";
+import { JobSource, type JobSummary } from "../../jobs/stepped/source/source.ts";
+import { type ActionSource, RealTimeRunner } from "../../races/real/runner.ts";
+import { openScenarioFile } from "../../races/real/scenario-source.ts";
+import { RecordedRequestSource } from "../../races/recorded/source.ts";
+import type { JobRedeliveryOptions } from "../../races/search/job-search.ts";
+import { replayScenario } from "../../races/search/replay.ts";
+import { createUntestedRouteRow } from "../../races/search/routes.ts";
+import { ScenarioSearch } from "../../races/search/search.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";

@@ -1,19 +1,19 @@
 // The worker test: what `harness app` does if it is given jobs but no effect option. It stubs all outside hosts, learns one job's effects
 // in the redelivery test, and then gives that job a crash at each step, SIGTERM, and faults of its providers.
 import { relative, resolve } from "node:path";
-import { assembleAppResult } from "../../app/result/assemble-result.ts";
-import type { StagedFault } from "../../app/result/worker-findings.ts";
-import { addWorkerTest, type WorkerObservations } from "../../app/result/worker-test.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
+import type { StagedFault } from "../../jobs/result/worker-findings.ts";
+import { addWorkerTest, type WorkerObservations } from "../../jobs/result/worker-test.ts";
+import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
+import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
+import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
+import { describeMissingEffect } from "../../jobs/stepped/source/source.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import { isCrashFailure, listCrashes } from "../../results/app-schema.ts";
 import { matchesKnownFinding, selectAcceptedFindings } from "../../results/known.ts";
 import { formatProgramName, readFindingsAndCoverage } from "../../results/tested.ts";
-import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../scenario/crash/live-faults.ts";
-import type { Obstacle } from "../../scenario/crash/other-crashes.ts";
-import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../scenario/crash/search.ts";
-import { describeMissingEffect } from "../../scenario/jobs/source.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, recordRun } from "../run.ts";

@@ -1,8 +1,6 @@
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { z } from "zod";
-import { appOptions } from "../../app/options.ts";
-import { virtualOptions } from "../../app/virtual/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import {
@@ -17,6 +15,8 @@ import { HarnessError, UsageError } from "../../core/errors.ts";
 import { explainModuleLoadError, loadModule } from "../../core/load-module.ts";
 import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { appOptions } from "../../jobs/options.ts";
+import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";

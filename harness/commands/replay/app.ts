@@ -1,12 +1,12 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { appOptions } from "../../app/options.ts";
 import { type ResolvedOptions, resolveOptions } from "../../core/config/option.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import { type AppPlan, appPlanSchema } from "../../program/plan.ts";
+import { appOptions } from "../../jobs/options.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { type AppPlan, appPlanSchema } from "../../service/plan.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
 import { chooseAppRunMode } from "../app/modes.ts";
 import { prepareAppRun } from "../app/prepare.ts";

@@ -1,11 +1,11 @@
 import { relative, resolve } from "node:path";
-import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { flag, integerParser, isSetByUser, option, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { tryReadJsonFile } from "../../core/text-file.ts";
 import { faultRegistry } from "../../faults/registry.ts";
+import { appOptions } from "../../jobs/options.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";

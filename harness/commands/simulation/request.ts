@@ -1,10 +1,10 @@
 import { randomInt } from "node:crypto";
-import { chooseFaults } from "../../app/virtual/faults.ts";
 import { isSetByUser, type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import type { AppPlan } from "../../program/plan.ts";
+import { chooseFaults } from "../../jobs/virtual/faults.ts";
 import type { Shard } from "../../results/shards.ts";
 import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { ReusedProcessOptions } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";

@@ -1,6 +1,6 @@
 // Dispatches virtual-time searches and replays: scenarios have their own search and checks, and other simulations use the generic
 // ones.
-import type { VirtualReplay } from "../../scenario/virtual/search.ts";
+import type { VirtualReplay } from "../../races/virtual/search.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { runOnce } from "../../simulation/explore/replay.ts";
@@ -9,7 +9,7 @@ import type { ProcessOwner } from "../../simulation/process/simulation-process.t
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
 /** The scenario search is imported lazily, because it is slow to load and few simulations need it. */
-const loadScenarioSearch = () => import("../../scenario/virtual/search.ts");
+const loadScenarioSearch = () => import("../../races/virtual/search.ts");
 
 export function searchVirtually(
   simulation: SimulationRef,

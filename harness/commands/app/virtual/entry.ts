@@ -1,13 +1,13 @@
 // The driver of `harness app --virtual`, which simulation processes load on demand.
 
 import { dirname, resolve } from "node:path";
-import { chooseStartMs } from "../../../app/virtual/tick-faults.ts";
-import { runVirtualTrial } from "../../../app/virtual/trial.ts";
 import { expandSecretPlaceholders } from "../../../core/config/secret-variables.ts";
 import { getOrCompute } from "../../../core/remembered.ts";
-import { type AppPlan, findTimetable } from "../../../program/plan.ts";
-import { notVirtual } from "../../../program/virtual/refusal.ts";
-import { runScenarioTrial } from "../../../scenario/virtual/run-trial.ts";
+import { chooseStartMs } from "../../../jobs/virtual/tick-faults.ts";
+import { runVirtualTrial } from "../../../jobs/virtual/trial.ts";
+import { runScenarioTrial } from "../../../races/virtual/run-trial.ts";
+import { type AppPlan, findTimetable } from "../../../service/plan.ts";
+import { notVirtual } from "../../../service/virtual/refusal.ts";
 import type { AppDriver, AppInVirtualTime, AppPlace } from "../../../simulation/scene/app-driver.ts";
 import { rejectUnusableEffectsPlaceholder } from "../contradictions.ts";
 import type { AppRunMode } from "../modes.ts";

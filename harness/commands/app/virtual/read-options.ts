@@ -1,11 +1,11 @@
 import { resolve } from "node:path";
 import { z } from "zod";
-import { appOptions } from "../../../app/options.ts";
 import { flagName, resolveOptions } from "../../../core/config/option.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
-import type { AppPlan } from "../../../program/plan.ts";
-import { notVirtual } from "../../../program/virtual/refusal.ts";
-import { findScenarioFile } from "../../../scenario/file.ts";
+import { appOptions } from "../../../jobs/options.ts";
+import type { AppPlan } from "../../../service/plan.ts";
+import { findScenarioFile } from "../../../service/scenario/file.ts";
+import { notVirtual } from "../../../service/virtual/refusal.ts";
 import type { AppInVirtualTime } from "../../../simulation/scene/app-driver.ts";
 import { optionSourceFromApiCall } from "../../config/from-code.ts";
 import { rejectConflictingOptions } from "../contradictions.ts";

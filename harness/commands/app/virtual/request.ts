@@ -1,6 +1,6 @@
-import { REAL_RUN_ONLY_FAULTS } from "../../../app/virtual/faults.ts";
 import { replayCommand } from "../../../core/config/rerun-command.ts";
-import { listUnseenWork } from "../../../program/plan.ts";
+import { REAL_RUN_ONLY_FAULTS } from "../../../jobs/virtual/faults.ts";
+import { listUnseenWork } from "../../../service/plan.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { listIgnoredFlags } from "../describe-modes.ts";
 import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";

@@ -2,8 +2,8 @@ import { afterEach, expect, test } from "vitest";
 import { startSupervisor } from "../../../../harness/core/supervisor/parent.ts";
 import { descendantsOf, identifyProcess, isAlive } from "../../../../harness/core/supervisor/process-identity.ts";
 import { startLocalProcess } from "../../../../harness/lock/run/worker-process.ts";
-import { startProgram } from "../../../../harness/program/program.ts";
 import { findRedis } from "../../../../harness/redis/find.ts";
+import { startProgram } from "../../../../harness/service/program.ts";
 
 const actual = process.platform;
 const pretend = (value) => Object.defineProperty(process, "platform", { value });

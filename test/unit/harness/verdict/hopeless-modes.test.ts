@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { appOptions } from "../../../../harness/app/options.ts";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
 import { flagName } from "../../../../harness/core/config/option.ts";
+import { appOptions } from "../../../../harness/jobs/options.ts";
 import { MODES } from "../../../fixtures/hopeless/modes.ts";
 
 const WITHOUT_VERDICT = "agent worker proxy lab bench accept report export list schema doctor init completion";

@@ -2,9 +2,6 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { DEFAULT_FAULTS } from "../../../../../harness/app/default-faults.ts";
-import { appOptions } from "../../../../../harness/app/options.ts";
-import { virtualOptions } from "../../../../../harness/app/virtual/options.ts";
 import { command as appCommand } from "../../../../../harness/cli/commands/app.ts";
 import { formatHelp } from "../../../../../harness/cli/help.ts";
 import { findSubjects } from "../../../../../harness/cli/init/subjects.ts";
@@ -16,7 +13,10 @@ import { commonOptions } from "../../../../../harness/commands/config/common-opt
 import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
-import { PROVIDER_FAULTS, WORKER_FAULTS } from "../../../../../harness/program/plan.ts";
+import { DEFAULT_FAULTS } from "../../../../../harness/jobs/default-faults.ts";
+import { appOptions } from "../../../../../harness/jobs/options.ts";
+import { virtualOptions } from "../../../../../harness/jobs/virtual/options.ts";
+import { PROVIDER_FAULTS, WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
 
 const cwd = mkdtempSync(join(tmpdir(), "holdfast-modes-"));
 for (const file of ["worker.mjs", "shop.scenario.mjs"]) writeFileSync(join(cwd, file), "");

@@ -1,0 +1,321 @@
+import type { Evidence } from "../../contracts/check.ts";
+import { commandText } from "../../contracts/history.ts";
+import { formatNanoseconds } from "../../core/words.ts";
+import { faultAffectsWorker, isInterruptingFault } from "../../history/fault-windows.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
+import {
+  type AppEvent,
+  type CommandEvent,
+  type EffectEvent,
+  listEffects,
+  processOf,
+  type WorkerEvent,
+} from "../../service/record/events.ts";
+import { type LockHold, listLockHolds } from "../infer/locks.ts";
+import { appliedEffects } from "../judge/guarantee.ts";
+import type { JobRecord } from "../judge/record.ts";
+import {
+  buildJobTimeline,
+  describeExit,
+  describeFault,
+  findJobLockHolds,
+  formatWorkerName,
+} from "../record/evidence.ts";
+import type { AppFault, IndexedRound } from "../record/read-round.ts";
+
+/** Why one job was lost or duplicated. `message` states only recorded facts, and `class` names a cause only if those facts prove it. */
+export interface JobDiagnosis {
+  class: string;
+  message: string;
+  evidence: readonly Evidence[];
+  /** The injected fault that interrupted the job, if known. */
+  fault?: AppFault | undefined;
+  /** The process that ended while it had the job. */
+  process?: string;
+}
+
+type Cause = Omit<JobDiagnosis, "evidence">;
+
+const formatCommand = (event: CommandEvent): string => {
+  const { command, args, keys } = event.detail;
+  return commandText({ command, args, physicalKey: keys[0] ?? "" });
+};
+
+/** Explains why a job was lost or executed more than once. */
+export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis {
+  const { name, offeredNs, effects: seen } = unit;
+  if (name === undefined) return { class: "no effect", message: "", evidence: [] };
+  if (unit.tick) return diagnoseCronRun(whole, unit, name);
+  const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
+  if (ignored && seen.length === 0) return diagnoseIdempotencyKeyReuse(whole, ignored);
+  // Check whether the producer used this job id in several batches. If so, the duplicate may come from an earlier batch, which the fault interrupted.
+  const isReused = whole.events.some(
+    ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
+  );
+  const offers = whole.events.filter(({ op, job }) => op === "arrive" && job === undefined).map(({ atNs }) => atNs);
+  const hitNs = seen.length > 0 ? offers.findLast((ns) => ns < (whole.faults[0]?.startNs ?? 0)) : undefined;
+  const [fromNs, toNs] = [
+    Math.min(hitNs ?? offeredNs, offeredNs),
+    offers.find((ns) => ns > (seen.at(-1)?.atNs ?? offeredNs)),
+  ];
+  const belongsToUnit = ({ atNs, worker }: AppEvent) =>
+    !isReused || (atNs >= (worker === 0 ? offeredNs : fromNs) && atNs < (toNs ?? Infinity));
+  const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(belongsToUnit)]]);
+  const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => belongsToUnit(grant)) };
+  if (seen.length === 0) return diagnoseLoss(round, name);
+  const times = new Set(appliedEffects(unit).map(({ atNs }) => atNs));
+  const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
+  return diagnoseDuplicate(round, effects);
+}
+
+/** Explains a missed or duplicated cron run. Its side effects are selected by time, because they contain no id for the run. */
+function diagnoseCronRun(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
+  if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
+  const times = new Set(appliedEffects(unit).map(({ atNs }) => atNs));
+  const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
+  // Search all locks, not only the known job locks. A lock that always expires too early is never released, so it was not recognized as one.
+  const expired = listLockHolds(round.events).filter(
+    ({ grant, lateRelease }) => lateRelease && grant.atNs >= unit.offeredNs,
+  );
+  return diagnoseDuplicate(
+    round.holds.length > 0 ? round : { ...round, holds: expired },
+    effects.map((effect) => ({ ...effect, job: name })),
+  );
+}
+
+export const describeIdempotencyKeyReuse = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
+  `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver executes only the first of these requests.`;
+
+function diagnoseIdempotencyKeyReuse({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
+  const first = listEffects(events).filter(({ detail }) => detail.key === ignored.detail.key);
+  const evidence = [...first.slice(0, 1), { ...ignored, note: "the same key, so the receiver ignores it" }];
+  return { class: "shared key", message: describeIdempotencyKeyReuse(ignored, formatWorkerName(ignored)), evidence };
+}
+
+function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[]): JobDiagnosis {
+  const [first, second] = effects as [EffectEvent, EffectEvent];
+  const job = first.job;
+  const commands = round.commands.get(job) ?? [];
+  const holds = findJobLockHolds(round, job, effects);
+  const lost = holds.find(
+    ({ next, release, worker }) => next && next.grant.atNs <= second.atNs && release?.worker !== worker,
+  );
+  const taken = lost ? explainLostLock(round, lost) : explainRedelivery(round, [first, second], commands);
+  const mistakes = [
+    findDoubleEnqueue(commands, holds),
+    findChangedIdempotencyKey(first, second),
+    findCheckThenActRace([first, second], commands),
+  ];
+  const causes = [...mistakes, taken].filter((cause) => cause !== undefined);
+  const again =
+    first.worker === second.worker && first.worker > 0
+      ? "again"
+      : `${first.worker > 0 ? "and" : "and then"} ${formatWorkerName(second)} did it again`;
+  const twice = `${capitalizeFirstWord(formatWorkerName(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${formatNanoseconds(second.atNs - first.atNs)} later.`;
+  const noted = effects.map((effect, index) => (index === 0 ? effect : { ...effect, note: "the same job again" }));
+  const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
+  return {
+    ...taken,
+    class: causes[0]?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
+    message: [
+      twice,
+      taken?.message,
+      ...mistakes.map((cause) => cause?.message),
+      !taken && describeDoubleDequeue(commands),
+      isFaultFree ? "There was no fault." : causes.length === 0 && "The recorded events show no cause.",
+    ]
+      .filter(Boolean)
+      .join(" "),
+    evidence: buildJobTimeline(round, [...commands, ...noted], holds),
+  };
+}
+
+/** Names the commands that gave the job to a worker, if there were two. */
+function describeDoubleDequeue(commands: readonly CommandEvent[]): string | undefined {
+  const [first, second] = commands.filter(({ worker, detail }) => worker > 0 && detail.gets && detail.does !== "reads");
+  return (
+    first &&
+    second &&
+    `${capitalizeFirstWord(formatWorkerName(first))} claimed it with ${formatCommand(first)}, and ${formatWorkerName(second)} with ${formatCommand(second)}.`
+  );
+}
+
+/** Explains how another worker acquired a lock before its holder had released it. */
+function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
+  const { endOf, workerEvents } = round;
+  const { key, grant, renewal = grant, release, leaseEndNs } = lost;
+  const next = (lost.next as LockHold).grant;
+  const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${formatNanoseconds(leaseEndNs - renewal.atNs)})` : ""}`;
+  if (release) {
+    const message = `${capitalizeFirstWord(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
+    return { class: "lock removed by another", message };
+  }
+  const endNs = Math.min(leaseEndNs, next.atNs);
+  // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may expire before the signal is sent.
+  const faults = round.faults.filter((one) => (findHeldSinceNs(round, one) ?? one.startNs) < endNs);
+  // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
+  const during = faults
+    .filter((one) => isInterruptingFault(one) && one.endNs >= renewal.atNs)
+    .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
+  const end = endOf(processOf(lost));
+  const ended = end && end.atNs < endNs ? end : undefined;
+  const own = faults.filter(({ process }) => process === processOf(lost));
+  const fault = ended
+    ? own.find(({ effects }) => effects.worker !== "stopped")
+    : (during.find((one) => own.includes(one)) ??
+      during.find((one) => one.process === undefined && faultAffectsWorker(one, lost.worker)));
+  const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
+  const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
+  if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
+    const message = `${capitalizeFirstWord(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
+    return { class: "renewal stopped", message, fault };
+  }
+  if (ended)
+    return {
+      class: "worker ended",
+      message: `${capitalizeFirstWord(describeExit(ended))} while it was running the job. ${handOver}`,
+      fault,
+      process: processOf(lost),
+    };
+  if (!fault) return { class: "lock too short", message: handOver };
+  return { class: classifyFault(fault), message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
+}
+
+const findHeldSinceNs = ({ marks }: IndexedRound, fault: AppFault | undefined): number | undefined =>
+  marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
+
+function classifyFault({ name, effects }: AppFault): string {
+  if (effects.worker === "stopped") return "worker stood still";
+  if (name === "postgres-restart") return "PostgreSQL away";
+  return effects.server === undefined ? "connection lost" : "Redis away";
+}
+
+/** For queues without locks: finds a fault that hit a worker between its last command for the job and the redelivery. */
+function explainRedelivery(
+  round: IndexedRound,
+  effects: readonly [EffectEvent, EffectEvent],
+  commands: readonly CommandEvent[],
+): Cause | undefined {
+  const takes = commands.filter((one) => one.detail.gets);
+  for (const effect of effects) {
+    const process = processOf(effect);
+    const last = commands.findLast((one) => processOf(one) === process && one.atNs < effect.atNs);
+    const next = takes.find((one) => last && one.atNs > last.atNs && processOf(one) !== process);
+    if (
+      !last ||
+      !next ||
+      commands.some((one) => processOf(one) === process && one.atNs > last.atNs && one.atNs < next.atNs)
+    )
+      continue;
+    const fault = round.faults.find(
+      (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
+    );
+    if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
+    const message = `${capitalizeFirstWord(describeFault(fault))} while it was running the job, and ${formatWorkerName(next)} took the job over (${formatCommand(next)}).`;
+    return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
+  }
+  return undefined;
+}
+
+/** Detects a job that was enqueued twice. A push by a worker that had dequeued the job may just be returning it, and a list that nobody dequeues is no queue. */
+function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly LockHold[]): Cause | undefined {
+  const takes = commands.filter(({ worker, detail }) => worker > 0 && detail.gets);
+  const isEnqueue = ({
+    worker,
+    atNs,
+    detail: {
+      keys: [queue = ""],
+    },
+  }: CommandEvent) =>
+    worker === 0 ||
+    (takes.some(({ detail }) => detail.keys.includes(queue)) &&
+      !takes.some((take) => take.worker === worker && take.atNs < atNs));
+  const adds = commands.filter((one) => {
+    const { command, args, reply } = one.detail;
+    return (
+      reply !== "error" && (/^add\w*Job$/.test(`${args[0]}`) || (/^([LR]PUSH|XADD)$/.test(command) && isEnqueue(one)))
+    );
+  });
+  const placeOf = (event: CommandEvent) => event.detail.keys[0];
+  const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
+  const first = adds.find((one) => second && placeOf(one) === placeOf(second));
+  if (!first || !second) return undefined;
+  // If both enqueuing processes held a job lock, a parent job ran twice and enqueued this one twice. Otherwise the cause may be a retried API request.
+  const isFromJob = [first, second].every((add) =>
+    holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
+  );
+  const adders =
+    first.worker === second.worker
+      ? formatWorkerName(first)
+      : `${formatWorkerName(first)} and ${formatWorkerName(second)}`;
+  const by =
+    first.worker === 0
+      ? "The producer added the job twice"
+      : isFromJob
+        ? `The job therefore ran again, and ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a follow-up job`
+        : `${capitalizeFirstWord(adders)} added the job twice`;
+  return { class: "added twice", message: `${by} (${formatCommand(second)}).` };
+}
+
+function findChangedIdempotencyKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
+  const [one, other] = [first, second].map(({ detail }) => detail.key);
+  if (one === undefined || other === undefined) return undefined;
+  return { class: "new key", message: `The two requests had different Idempotency-Keys: ${one} and ${other}.` };
+}
+
+/** Detects a check-then-act race: both processes found the job's key missing, and neither wrote it before its effect. */
+function findCheckThenActRace(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
+  const misses = commands.filter((one) => one.detail.does === "reads" && /^(nil|0)$/.test(`${one.detail.reply}`));
+  const [one, other] = effects.map((effect) =>
+    misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),
+  );
+  const miss = one?.find((each) => other?.some((same) => same !== each && formatCommand(same) === formatCommand(each)));
+  const writes = commands.filter(
+    (each) => miss && each.detail.does === "moves" && each.detail.keys[0] === miss.detail.keys[0],
+  );
+  if (!miss || writes.length === 0) return undefined;
+  return {
+    class: "check then act",
+    message: `Both times, ${formatCommand(miss)} found nothing, because the key was written only afterwards.`,
+  };
+}
+
+function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
+  const commands = round.commands.get(job) ?? [];
+  const evidence = buildJobTimeline(round, commands, findJobLockHolds(round, job, []));
+  const ofWorkers = commands.filter(({ worker }) => worker > 0);
+  // Ignore workers that exited after the faults had healed. Holdfast restarted those itself, so they did not cause the loss.
+  const healedNs = (round.marks("healing")[0] ?? round.marks("healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
+  for (const command of ofWorkers.toReversed()) {
+    const process = processOf(command);
+    const end = round.endOf(process);
+    if (!end || end.atNs > healedNs) continue;
+    const fault = round.faults.find((one) => one.process === process && one.effects.worker !== "stopped");
+    const heldSinceNs = findHeldSinceNs(round, fault);
+    const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
+    const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
+    const then = later
+      ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, but the job still had no effect.`
+      : "No other worker picked up the job.";
+    const message = `${capitalizeFirstWord(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capitalizeFirstWord(describeExit(end))}. ${then}`;
+    const { gets, does } = command.detail;
+    // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
+    const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
+    const unseen =
+      round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)
+        ? " If the worker logs the effect after this command, the job may have finished without being logged. --effect-http, --effect-sql and --effect-command observe the real effect instead of the log."
+        : "";
+    return {
+      class: !later && isForgotten ? "never done" : "no effect",
+      message: message + unseen,
+      evidence,
+      fault,
+      process,
+    };
+  }
+  const last = ofWorkers.at(-1);
+  const message = last
+    ? `The last command about job ${job} came from ${formatWorkerName(last)}: ${formatCommand(last)}.`
+    : `No worker sent a command that mentions job ${job}.`;
+  return { class: "no effect", message, evidence };
+}

@@ -1,0 +1,172 @@
+// Tests one crash point: lets new workers recover, asks the control runs about any difference, and names the outcome.
+
+import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
+import { ControlRuns } from "./controls.ts";
+import type { Difference, RecoveryChecker } from "./judge.ts";
+import type { CrashState } from "./record.ts";
+import { CrashRecovery, type Recovery } from "./recover.ts";
+import type { TimedJob } from "./run-workers.ts";
+import { isCompletedInBull, listCrashLeftovers, listJobHolders, readBullEnding } from "./stored-job.ts";
+
+const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
+  "exactly-once": [],
+  "at-least-once": ["repeated"],
+  "at-most-once": ["lost", "half-done"],
+};
+
+export class CrashPointTester {
+  readonly controls: ControlRuns;
+  private readonly job: TimedJob;
+  private readonly judge: RecoveryChecker;
+  private readonly plan: AppPlan;
+  private readonly recoverer: CrashRecovery;
+  private readonly recoveries = new Map<CrashState, Recovery>();
+
+  private readonly isUnrecorded: (subject: string) => boolean;
+
+  /** @param isUnrecorded whether the fault kept the worker from recording an outside call, so that it cannot avoid repeating the call */
+  constructor(job: TimedJob, judge: RecoveryChecker, isUnrecorded: (subject: string) => boolean = () => true) {
+    this.isUnrecorded = isUnrecorded;
+    this.job = job;
+    this.judge = judge;
+    this.plan = job.testbed.deployment.options.plan;
+    this.recoverer = new CrashRecovery(job, judge);
+    this.controls = new ControlRuns(job, judge);
+  }
+
+  /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
+  async test(state: CrashState, onSweeperWait: (activity: string) => void): Promise<CrashStep[]> {
+    const { recoverer, controls, judge } = this;
+    const options = { earlier: this.recoveries.get(state), acknowledgement: controls.acknowledgement, onSweeperWait };
+    const recover = async (more: { fastAttempt?: Recovery } = {}): Promise<Recovery> => {
+      const attempt = await recoverer.recover(state, { ...options, ...more });
+      const summarize = () => {
+        const { missing, repeated } = judge.compare(state, attempt);
+        return `${missing.length > 0} ${state.followsEffect && repeated.length > 0}`;
+      };
+      const before = summarize();
+      await controls.explain(state, attempt);
+      // An attempt that took noise for the job's work stopped at the wrong time.
+      return summarize() === before ? attempt : await recover(more);
+    };
+    let recovery = await recover();
+    // The fast clock may itself cause a loss or a repeat. A missed deadline was observed before it.
+    const hasHarm = this.buildRows(state, recovery).some((step) => isCrashFailure(step) && step.outcome !== "late");
+    if (hasHarm && recovery.periods.some(({ isFast }) => isFast)) recovery = await recover({ fastAttempt: recovery });
+    this.recoveries.set(state, recovery);
+    return this.buildRows(state, recovery);
+  }
+
+  /** Judges a state in which the job has ended, so that there is nothing to recover. */
+  judgeEnded(state: CrashState): CrashStep[] {
+    const end = { ...state.snapshot, effects: this.job.testbed.hasEffectsInData ? state.snapshot.effects : [] };
+    return this.buildRows(state, { snapshots: [end], periods: [], timeline: [], writeKinds: [] });
+  }
+
+  /** Lists each field that differed after some crash without being reported. */
+  listIgnored(): { field: string; reason: string }[] {
+    const all = [...this.recoveries].flatMap(([state, recovery]) => this.judge.listIgnored(state, recovery));
+    return [...new Map(all.map((one) => [one.field, one])).values()];
+  }
+
+  /** Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave the same data, so they share one recovery. */
+  private buildRows(state: CrashState, recovery: Recovery): CrashStep[] {
+    const { command, statement, changed, effectsBefore, effectsAfter } = state;
+    const { guarantee = "exactly-once", recoverWithinMs } = this.plan;
+    const hasNoDeadline =
+      recovery.periods.length > 0 && this.job.testbed.fixedClockReason && recoverWithinMs === undefined;
+    const isOpen =
+      recovery.isUnconfirmed || (hasNoDeadline && (this.recoverer.isPending(state, recovery) || recovery.blocksQueue));
+    return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
+      const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
+      const step = {
+        ...(newEffects === 0
+          ? { after: command, statement, changed }
+          : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [] }),
+        backAfterMs: recovery.backAfterMs,
+        ...this.findOutcome(
+          { ...state, effectsBefore: earlier },
+          recovery,
+          recovery.isLate === true && newEffects === 0,
+        ),
+      };
+      const mayChange = step.outcome !== "repeated" && (step.outcome !== "safe" || guarantee !== "at-least-once");
+      if (isOpen && mayChange) return { ...step, outcome: "unknown" };
+      if (step.outcome === "lost" && this.isLoggedLate(state))
+        return { ...step, outcome: "unknown", isLoggedLate: true };
+      const excuse = this.findExcuse(step);
+      if (excuse) return { ...step, excuse };
+      if (step.outcome === "safe" || !this.job.testbed.job) return step;
+      return {
+        ...step,
+        timeline: this.tell(state, newEffects, recovery),
+        lacksStalledCheck: recovery.lacksStalledCheck,
+        ending: readBullEnding(recovery.snapshots.at(-1)!),
+      };
+    });
+  }
+
+  /** Bull acknowledges a job after its handler has returned. A line that comes later, as from a `completed` listener, is not the job's work. */
+  private isLoggedLate(state: CrashState): boolean {
+    const { recording } = this.job;
+    const isInBull = ({ snapshot }: CrashState) => !isCompletedInBull(snapshot);
+    const last = recording.states.findLastIndex(isInBull);
+    return hasSelfReportedEffects(this.plan) && last >= 0 && recording.states.indexOf(state) > last;
+  }
+
+  private findExcuse({ outcome, affected = [], differences = [] }: CrashStep): CrashStep["excuse"] {
+    const { guarantee = "exactly-once", given, workerFaults } = this.plan;
+    if (ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(outcome)) return "guarantee";
+    const isLenient = workerFaults && !given?.options.guarantee;
+    return isLenient && outcome === "repeated" && differences.length === 0 && affected.every(this.isUnrecorded)
+      ? "unrecorded call"
+      : undefined;
+  }
+
+  /** Joins the job's steps up to the crash with those of the recovery. */
+  private tell({ atMs, timeline, command }: CrashState, newEffects: number, recovery: Recovery): TimelineEntry[] {
+    const recorded = atMs === undefined ? [] : (this.job.recording.timeline ?? []);
+    const laterCalls = recorded.filter((entry) => entry.kind === "output" && entry.atMs > atMs!);
+    const crashMs = timeline?.at(-1)?.atMs ?? laterCalls[newEffects - 1]?.atMs ?? atMs ?? 0;
+    const text = atMs === undefined ? `is killed (${command})` : "is killed";
+    const before = timeline ?? [
+      ...recorded.filter((entry) => entry.atMs <= crashMs),
+      { atMs: crashMs, process: "worker-1", kind: "fault" as const, text },
+    ];
+    const all = [...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))];
+    const taken: TimelineEntry = { atMs: 0, process: "worker-1", kind: "life", text: "takes the job" };
+    return [
+      taken,
+      ...all.map((entry) => ({
+        ...entry,
+        kind: entry.kind === "output" ? ("command" as const) : entry.kind,
+        atMs: entry.atMs - all[0]!.atMs,
+      })),
+    ];
+  }
+
+  private findOutcome(state: CrashState, recovery: Recovery, isLate: boolean): Omit<CrashStep, "after" | "changed"> {
+    const { recording } = this.job;
+    const { snapshots, blocksQueue, redeliveryCommands, waitedMs } = recovery;
+    const last = snapshots.at(-1)!;
+    const { missing, repeated } = this.judge.compare(state, recovery);
+    if (blocksQueue)
+      return { outcome: "blocks the queue", storedIn: listCrashLeftovers(recording, state.snapshot, last) };
+    // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
+    if (missing.length > 0 && (repeated.length === 0 || this.plan.guarantee !== "at-most-once")) {
+      const outcome = state.effectsBefore.length + last.effects.length > 0 ? "half-done" : "lost";
+      return { outcome, ...describeDifferences(missing), storedIn: listJobHolders(recording, last), waitedMs };
+    }
+    if (isLate) return { outcome: "late" };
+    return repeated.length > 0
+      ? { outcome: "repeated", ...describeDifferences(repeated), redeliveryCommands }
+      : { outcome: "safe" };
+  }
+}
+
+const describeDifferences = (all: readonly Difference[]): Pick<CrashStep, "affected" | "differences"> => ({
+  affected: [...new Set(all.map(({ subject }) => subject))],
+  differences: all.flatMap(({ data }) => data ?? []),
+});

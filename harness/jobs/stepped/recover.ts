@@ -1,0 +1,335 @@
+// Restores the data that a crash would leave, and starts new workers with the clock further and further ahead, until the job finishes or is clearly lost.
+
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import {
+  JUMPS_MS,
+  MAX_REAL_WAIT_MS,
+  planRecovery,
+  RETRY_JUMP_MS,
+  type RecoveryPeriod,
+  SWEEPER_WAIT_MS,
+} from "../../service/clock-jumps.ts";
+import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
+import { hasJobIn } from "../../service/queues/bull-keys.ts";
+import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
+import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
+import type { CrashState, JobRecording } from "./record.ts";
+import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
+import type { Snapshot } from "./snapshot.ts";
+import { addJob } from "./source/producer.ts";
+import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
+import {
+  hasOwnData,
+  isCompletedInBull,
+  isHeldByRedeliveringLibrary,
+  isRetryingInBull,
+  listCrashLeftovers,
+  listJobLocations,
+} from "./stored-job.ts";
+import type { CrashTestbed } from "./testbed.ts";
+
+export interface PlayedPeriod extends RecoveryPeriod {
+  isFast?: boolean;
+}
+
+export interface Recovery extends Aftermath {
+  /** When the workers ran before each snapshot, so that a control run can do the same. */
+  periods: PlayedPeriod[];
+  /** What the new workers did, in ms since the crash. */
+  timeline: TimelineEntry[];
+  /** How long new workers ran in the wait for a sweeper, by their own clock. */
+  waitedMs?: number;
+  /** True if the job did not return during the full wait on the fast clock. */
+  hasHadFullWait?: boolean;
+  /** True if the job did not return within the real wait, although the fast clock or its queue library suggests that it will. */
+  isUnconfirmed?: boolean;
+  /** True if the job stayed in Bull's queue, and no process ever checked that queue for stalled jobs. */
+  lacksStalledCheck?: boolean;
+  /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
+  backAfterMs?: number | undefined;
+  /** The last commands of the new worker that did the job. */
+  redeliveryCommands?: string[] | undefined;
+  /** Whether the job was still unfinished at the deadline of `--recover-within`. */
+  isLate?: boolean;
+  /** True if the crash blocked the queue, so that even a newly added job was never executed. */
+  blocksQueue?: boolean;
+}
+
+interface RecoveryOptions {
+  /** A failed attempt, which this one confirms with more clock jumps and longer waits. */
+  earlier?: Recovery | undefined;
+  /** An attempt in which a sweeper picked the job up on the fast clock. This one waits for that sweeper in real time. */
+  fastAttempt?: Recovery;
+  /** The step that removes the job from its queue, if it is known. */
+  acknowledgement?: CrashState | undefined;
+  /** Called before a wait for a periodic task that may requeue the job. */
+  onSweeperWait(activity: string): void;
+}
+
+/** How long the workers run on the fast clock before a loss is reported, by that clock. It outlasts an hourly sweeper. */
+const FULL_FAST_WAIT_MS = 4_200_000;
+/** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
+const MAX_FAST_WAITS = 5;
+/** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
+const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
+/** With its defaults, BullMQ redelivers a job at the second of two checks that are 30 s apart. A dead worker's own lock may outlast that. */
+const STALLED_CHECKS_MS = [32_000, 68_000];
+/** How long new workers may spend on a job's retries between two clock jumps. */
+const MAX_RETRY_WAIT_MS = 20_000;
+
+export class CrashRecovery {
+  private readonly job: TimedJob;
+  private readonly judge: RecoveryChecker;
+  private readonly testbed: CrashTestbed;
+  private readonly recording: JobRecording;
+  private readonly plan: AppPlan;
+  private readonly fastClock: FastClock;
+  /** The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined until it has been measured. */
+  private sweeperMs: number | undefined;
+  /** Whether any wait on the fast clock has brought a job back. Undefined before the first wait. */
+  private hasSweeper: boolean | undefined;
+
+  constructor(job: TimedJob, judge: RecoveryChecker) {
+    this.job = job;
+    this.judge = judge;
+    this.testbed = job.testbed;
+    this.recording = job.recording;
+    this.plan = job.testbed.deployment.options.plan;
+    this.fastClock = new FastClock(job);
+  }
+
+  /** Whether the crashed job could still be redelivered, and so turn out to be finished or duplicated after all. */
+  isPending(state: CrashState, aftermath: Aftermath): boolean {
+    const now = aftermath.snapshots.at(-1) ?? state.snapshot;
+    if (aftermath.snapshots.length === 0 || this.judge.compare(state, aftermath).missing.length > 0)
+      return listJobLocations(this.recording, now).length > 0;
+    return (
+      this.plan.guarantee !== "at-least-once" && listCrashLeftovers(this.recording, state.snapshot, now).length > 0
+    );
+  }
+
+  /** Tests recovery from a crash at one point in the job. */
+  async recover(state: CrashState, options: RecoveryOptions): Promise<Recovery> {
+    const { testbed, plan, judge, job } = this;
+    const { earlier, fastAttempt, onSweeperWait } = options;
+    const crash = state.snapshot;
+    const recovery: Recovery = { snapshots: [], periods: [], timeline: [], writeKinds: [] };
+    const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
+    const elapsedMs = () => testbed.nowMs() - crashMs;
+    const including = (now: Snapshot): Aftermath => ({
+      snapshots: [...recovery.snapshots, now],
+      writeKinds: [...recovery.writeKinds, ...listWriteKinds(testbed.deployment.traffic.log.commands)],
+    });
+    const restored = { ...crash, effects: testbed.hasEffectsInData ? crash.effects : [] };
+    const wasComplete = judge.compare(state, { snapshots: [restored], writeKinds: [] }).missing.length === 0;
+    const hasReturned = (now: Snapshot) => {
+      const { missing, repeated } = judge.compare(state, including(now));
+      const isBack = missing.length === 0 && (!wasComplete || repeated.length > 0);
+      if (isBack) recovery.backAfterMs ??= elapsedMs();
+      return isBack;
+    };
+    const isResolved = (now: Snapshot) => (hasReturned(now) && wasComplete) || !this.isPending(state, including(now));
+    // A job that had done all its work shows no sign of returning, except that its queue completes it.
+    const isClosed = () =>
+      wasComplete && recovery.snapshots.slice(-1).some(isCompletedInBull) && !this.isPending(state, recovery);
+    const isSettled = () =>
+      isClosed() || (recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery)));
+    const noteDeadline = () => {
+      recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
+    };
+    const notePeriod = (period: PlayedPeriod, end: Snapshot) => {
+      Object.assign(recovery, including(end));
+      recovery.periods.push(period);
+      if (testbed.job)
+        recovery.timeline.push(
+          ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
+        );
+      recovery.lacksStalledCheck = recovery.lacksStalledCheck !== false && this.lacksStalledCheck(end);
+      recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
+    };
+    const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
+      await testbed.restartAt(crashMs + period.fromMs, {
+        snapshot: recovery.snapshots.length === 0 ? crash : undefined,
+      });
+      const run = await runWorkers(job, {
+        patience: earlier ? 2 : 1,
+        mustWait: (now) =>
+          (elapsedMs() < period.untilMs ||
+            (isRetryingInBull(now, testbed.isRunningJob(now)) &&
+              testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
+          !stopsWaiting(now),
+        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites,
+      });
+      notePeriod({ ...period, untilMs: Math.min(period.untilMs, elapsedMs()) }, run.snapshot);
+      if (period.untilMs === plan.recoverWithinMs) noteDeadline();
+      return run;
+    };
+
+    const isOverdue = (before: Snapshot, now: Snapshot) =>
+      !wasComplete &&
+      !recovery.lacksStalledCheck &&
+      !this.isPickedUp(state, before, now) &&
+      isHeldByRedeliveringLibrary(this.recording, crash, now);
+    /** Resolves with false if the fast clock proved nothing, so that the real wait is needed. */
+    const waitOnFastClock = async () => {
+      const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
+      // Once a full wait has found no sweeper, another step gets one only to confirm its failure.
+      const isFull = !job.hasConfirmedLoss && (earlier ? !earlier.hasHadFullWait : this.hasSweeper !== false);
+      const waitMs = Math.max(
+        isFull ? FULL_FAST_WAIT_MS : FAST_WAIT_MS,
+        (plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1),
+      );
+      onSweeperWait("waiting on a fast clock for the job to be redelivered");
+      let run = await this.fastClock.run(waitMs, isResolved);
+      const waitedMs = Math.max(run.elapsedMs, earlier?.waitedMs ?? 0);
+      for (let waits = 1; waits < MAX_FAST_WAITS && isOverdue(before, run.snapshot); waits++)
+        run = await this.fastClock.run(FAST_WAIT_MS * (earlier ? 2 : 1), isResolved);
+      const isPickedUp = this.isPickedUp(state, before, run.snapshot);
+      this.hasSweeper ||= isPickedUp;
+      if (isPickedUp) {
+        notePeriod({ fromMs, untilMs: elapsedMs(), isFast: true }, run.snapshot);
+        if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
+        return true;
+      }
+      const isConclusive = run.hasRunTimers && (await this.fastClock.canDoJob());
+      if (isConclusive) recovery.waitedMs = waitedMs;
+      recovery.hasHadFullWait = isFull;
+      // Discard whatever else happened on the fast clock.
+      await testbed.restartAt(before.timeMs, { snapshot: before, keepsEffects: true });
+      await runWorkers(job);
+      return isConclusive;
+    };
+    const waitInRealTime = async () => {
+      const before = recovery.snapshots.at(-1) ?? restored;
+      const waitMs = this.chooseSweeperWaitMs((earlier ?? fastAttempt) !== undefined);
+      onSweeperWait(`waiting up to ${Math.round(waitMs / 1_000)} s for the job to be redelivered`);
+      const run = await play({ fromMs: elapsedMs(), untilMs: elapsedMs() + waitMs }, isResolved);
+      recovery.waitedMs = run.elapsedMs;
+      // Without clock jumps, this wait is the deadline. The restart below may still bring the job back, but too late.
+      if (testbed.fixedClockReason && plan.recoverWithinMs !== undefined) noteDeadline();
+      this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
+      if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
+      const end = recovery.snapshots.at(-1)!;
+      recovery.isUnconfirmed = fastAttempt
+        ? !this.isPickedUp(state, before, end)
+        : plan.recoverWithinMs === undefined && isOverdue(before, end);
+    };
+
+    for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
+    // If only Bull knows of the job, then only its check for stalled jobs could return it.
+    const isAbandoned = recovery.lacksStalledCheck && !hasOwnData(this.recording, recovery.snapshots.at(-1)!);
+    if (
+      !isSettled() &&
+      !isAbandoned &&
+      this.isPending(state, recovery) &&
+      !this.hasLeftQueue(state, recovery, options)
+    ) {
+      const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
+      if (!isDecided) await waitInRealTime();
+    }
+    if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
+    return recovery;
+  }
+
+  /** Whether Bull holds an open job, but no process has checked for stalled jobs. A process that does so starts with a check. */
+  private lacksStalledCheck({ keys }: Snapshot): boolean {
+    const names = [
+      ...[...this.recording.empty.keys.values(), ...keys.values()].map(({ key }) => String(key)),
+      ...this.testbed.deployment.traffic.log.commands.flatMap(({ words = [] }) => words),
+    ];
+    return hasJobIn(["active", "delayed"], keys) && !names.some((name) => name.endsWith(":stalled-check"));
+  }
+
+  /** Whether the workers did some of the job's work between two snapshots, or touched what the crash had left. */
+  private isPickedUp(state: CrashState, before: Snapshot, after: Snapshot): boolean {
+    const measure = (now: Snapshot) => [
+      -now.effects.length,
+      listCrashLeftovers(this.recording, state.snapshot, now).length,
+      this.judge.compare(state, { snapshots: [now], writeKinds: [] }).missing.length,
+    ];
+    const earlier = measure(before);
+    return measure(after).some((count, index) => count < earlier[index]!);
+  }
+
+  /**
+   * Whether the job was acknowledged, so that its queue cannot return it. A periodic task might still repair a half-done job, so this shortcut
+   * is only for a first attempt whose failure would be confirmed.
+   */
+  private hasLeftQueue(state: CrashState, recovery: Recovery, options: RecoveryOptions): boolean {
+    const { acknowledgement, earlier } = options;
+    const { states } = this.recording;
+    if (!acknowledgement || earlier || this.plan.guarantee === "at-most-once" || this.testbed.fixedClockReason)
+      return false;
+    if (states.indexOf(state) >= states.indexOf(acknowledgement)) return true;
+    return !acknowledgement.isBackground && hasResent(recovery, acknowledgement);
+  }
+
+  private planPeriods(state: CrashState, earlier: Recovery | undefined): RecoveryPeriod[] {
+    const { snapshot } = state;
+    const { recording } = this;
+    const { recoverWithinMs } = this.plan;
+    // Without clock jumps, a stored job gets only the real wait, because a second restart could hide that running workers never take it.
+    if (this.testbed.fixedClockReason)
+      return this.isPending(state, { snapshots: [], writeKinds: [] }) ? [] : planRecovery([0], [], 0);
+    if (listJobLocations(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
+    const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
+      recording.library?.owns(String(key)) ? [] : ttlMs,
+    );
+    const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
+    const immediateMs = earlier || hasOwnData(recording, snapshot) ? [0] : [];
+    const checksMs = hasJobIn(["active"], snapshot.keys) && ttlsMs.some((ttlMs) => ttlMs > 0) ? STALLED_CHECKS_MS : [];
+    const periods = planRecovery(
+      [...immediateMs, ...checksMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
+      ttlsMs,
+      leadMs,
+    );
+    if (recoverWithinMs === undefined) return periods;
+    // Confirm a missed deadline by waiting in real time, because timers inside a worker ignore clock jumps.
+    const fromMs = recoverWithinMs - (earlier?.isLate && earlier.backAfterMs !== undefined ? MAX_REAL_WAIT_MS : leadMs);
+    return [
+      ...periods.filter(({ untilMs }) => untilMs < fromMs),
+      { fromMs, untilMs: recoverWithinMs },
+      ...periods.filter(({ untilMs }) => untilMs > recoverWithinMs),
+    ];
+  }
+
+  private chooseSweeperWaitMs(isConfirming: boolean): number {
+    const waitMs = this.plan.recoverWithinMs ?? SWEEPER_WAIT_MS;
+    if (this.testbed.fixedClockReason) return waitMs + this.job.jobMs;
+    const sufficientMs = isConfirming ? waitMs : 2 * (this.sweeperMs ?? waitMs);
+    return Math.min(waitMs, MAX_REAL_WAIT_MS, sufficientMs) + this.job.jobMs;
+  }
+
+  /** Estimates the workers' slowest timer from when they last sent a new type of command, so that later crash tests need not wait any longer for a redelivery. */
+  private noteSweeper(resolvedAfterMs: number): void {
+    const { commands } = this.testbed.deployment.traffic.log;
+    const firstSentMs = new Map(commands.toReversed().map(({ kind, atMs = 0 }) => [kind, atMs]));
+    this.sweeperMs = Math.max(this.sweeperMs ?? 0, resolvedAfterMs, ...firstSentMs.values());
+  }
+
+  /** Adds a new job, and returns true if no worker does it. A crash can block the queue, for example by leaving a lock without a TTL. */
+  private async blocksQueue(crash: Snapshot): Promise<boolean> {
+    const { testbed, recording } = this;
+    const before = await testbed.takeSnapshot();
+    const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
+    // Skip this check if the producer takes no `{id}`. It would enqueue the same job again, which the program may rightly ignore as a duplicate.
+    if (leftovers.length === 0 || this.plan.work.from === "command" || testbed.hasOnlyData) return false;
+    if (await this.doesNewJob()) return false;
+    // A control run: the new job may have no effect even without a crash, because it repeats the first job's data.
+    await testbed.restartAt(before.timeMs, { snapshot: recording.finished });
+    return await this.doesNewJob();
+  }
+
+  private async doesNewJob(): Promise<boolean> {
+    const { testbed } = this;
+    const before = await testbed.takeSnapshot();
+    await addJob(testbed.deployment, CRASH_IDS.probe);
+    const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
+    // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at start-up.
+    if (isDone((await runWorkers(this.job, { isDone })).snapshot)) return true;
+    await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
+    return isDone(
+      (await runWorkers(this.job, { idleLimitMs: this.job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone })).snapshot,
+    );
+  }
+}

@@ -1,0 +1,185 @@
+// Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
+
+import { HarnessError } from "../../core/errors.ts";
+import { type CrashStep, type CrashSteps, type ExtraCrashOutcome, isCrashFailure } from "../../results/app-schema.ts";
+import { hasRole } from "../../service/queues/queues.ts";
+import { rerunJob } from "./controls.ts";
+import { CrashPointTester } from "./crash-point.ts";
+import { removeHeartbeats } from "./heartbeats.ts";
+import { RecoveryChecker } from "./judge.ts";
+import { holdSeveralJobs, killJobChild, type Obstacle } from "./other-crashes.ts";
+import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts";
+import type { TimedJob } from "./run-workers.ts";
+import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
+import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
+
+export type ShowActivity = (activity: string) => void;
+/** Receives the steps that have been tested so far. */
+export type SaveSteps = (steps: CrashStep[]) => void;
+
+interface StepListeners {
+  save?: SaveSteps;
+  /** Receives only the steps whose outcome is final, whenever there is a new one. */
+  saveConfirmed?: SaveSteps;
+}
+
+const OTHER_CRASHES = [
+  { kind: "child process", name: "of only the job's child process", stage: killJobChild },
+  { kind: "several jobs", name: "with several jobs in progress", stage: holdSeveralJobs },
+] as const;
+
+/** A recorded job, with the checker that knows its control runs. */
+export interface PreparedJob {
+  job: TimedJob;
+  judge: RecoveryChecker;
+}
+
+/** Starts the workers, and records one job. @throws UntestableJob if the job cannot be run one command at a time */
+export async function prepareJob(
+  testbed: CrashTestbed,
+  ignored: readonly string[],
+  show: ShowActivity,
+): Promise<PreparedJob> {
+  show("recording one job");
+  await testbed.start();
+  const recording = await recordJob(testbed);
+  const judge = new RecoveryChecker(recording, ignored);
+  const job = await rerunJob(testbed, recording, judge);
+  removeHeartbeats(recording, judge);
+  numberRepeatedCommands(recording.states);
+  return { job, judge };
+}
+
+/** Tests a worker crash after each command of one job. */
+export async function killAtEachStep(
+  { job, judge }: PreparedJob,
+  show: ShowActivity,
+  listeners: StepListeners,
+): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
+  const { testbed, recording } = job;
+  const tester = new CrashPointTester(job, judge);
+  await tester.controls.anticipateDates();
+  const steps = await testSteps(job, tester, show, listeners);
+  listeners.save?.(steps);
+
+  const { library, sampledCommands } = recording;
+  const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
+  const otherCrashes: ExtraCrashOutcome[] = [];
+  const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
+  async function testOtherCrash({ name, stage }: (typeof OTHER_CRASHES)[number]): Promise<CrashStep[] | Obstacle> {
+    if (!hasPassed) return { obstacle: "a simpler crash did not pass" };
+    show(`a crash ${name}`);
+    const staged = await stage(job, tester.controls.claim);
+    if ("obstacle" in staged) return staged;
+    const own = new CrashPointTester({ ...job, recording: staged.recording }, judge.forEffectsOf(staged.recording));
+    return await testUntilFailure(own, staged.states, show);
+  }
+  for (const crash of OTHER_CRASHES) {
+    const result = await testOtherCrash(crash).catch(toObstacle);
+    if ("obstacle" in result) leftOut.push(`worker-kill ${crash.name} (${result.obstacle})`);
+    else otherCrashes.push(...result.map((step) => ({ ...step, kind: crash.kind })));
+  }
+  const { fixedClockReason } = testbed;
+  return {
+    crashSteps: {
+      steps,
+      otherCrashes,
+      ignored: tester.listIgnored(),
+      library: library?.name,
+      fixedClockReason,
+      sampledCommands,
+    },
+    leftOut,
+  };
+}
+
+/** Trouble with further jobs must not discard the results for one job. */
+function toObstacle(error: unknown): Obstacle {
+  if (error instanceof MixedOutputError)
+    return { obstacle: "concurrent jobs printed into the same line, which a logger would prevent" };
+  if (error instanceof HarnessError && error.code === "START_FAILED")
+    return { obstacle: "--start failed for a further job" };
+  throw error;
+}
+
+async function testUntilFailure(
+  tester: CrashPointTester,
+  states: readonly CrashState[],
+  show: ShowActivity,
+): Promise<CrashStep[]> {
+  const steps: CrashStep[] = [];
+  for (const state of states) {
+    const first = await tester.test(state, show);
+    steps.push(...(first.some(isCrashFailure) ? await tester.test(state, show) : first));
+    if (steps.some(isCrashFailure)) break;
+  }
+  // Another job's effect does not make the missing job half-done.
+  return steps.map((step) => (step.outcome === "half-done" ? { ...step, outcome: "lost" } : step));
+}
+
+async function testSteps(
+  job: TimedJob,
+  tester: CrashPointTester,
+  show: ShowActivity,
+  { save, saveConfirmed }: StepListeners,
+): Promise<CrashStep[]> {
+  const { testbed, recording } = job;
+  const { states, library } = recording;
+
+  /** Whether only the queue library's bookkeeping follows this state. */
+  const isFinished = (state: CrashState) =>
+    states
+      .slice(states.indexOf(state) + 1)
+      .every(
+        ({ changed, effectsAfter }) =>
+          effectsAfter.length === state.effectsAfter.length &&
+          changed.every((place) => library?.owns(place) && hasRole("noJobs", place)),
+      );
+
+  async function test(state: CrashState, activity: string): Promise<CrashStep[]> {
+    const { command, statement, changed } = state;
+    const position = `${activity} ${states.indexOf(state) + 1} of ${states.length}`;
+    show(`${position}, after ${command}`);
+    // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
+    const isKnownSafe =
+      (state === states[0] || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
+      state.effectsBefore.length === state.effectsAfter.length;
+    if (isKnownSafe) return [{ after: command, statement, outcome: "safe", changed }];
+    return await tester.test(state, (wait) => show(`${position}, ${wait}`));
+  }
+
+  const results: CrashStep[][] = [];
+  function listWithExcuses(index: number): CrashStep[] {
+    const isLost = results.map(([first]) => first?.outcome === "lost");
+    const isGap = isLost[index] && isLossCausedByQueueLibrary(recording, index, isLost);
+    return results[index]!.map((step) => (isGap ? { excuse: "library", ...step } : step));
+  }
+  const listUpTo = (end: number) => states.slice(0, end).flatMap((_, index) => listWithExcuses(index));
+
+  const confirmed = new Set<string>();
+  /** Reruns one failing step for each kind of failure. The rerun waits longer, so its result replaces the first one. */
+  async function confirm(index: number): Promise<void> {
+    const state = states[index]!;
+    const listFailures = () =>
+      listWithExcuses(index)
+        .filter(isCrashFailure)
+        .map(({ outcome }) => outcome);
+    const isCertain = (outcome: string) =>
+      confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
+    if (!listFailures().every(isCertain)) {
+      results[index] = await test(state, "confirming snapshot");
+      for (const outcome of listFailures()) confirmed.add(outcome);
+      job.hasConfirmedLoss = confirmed.has("lost") || confirmed.has("half-done");
+    }
+    saveConfirmed?.(listUpTo(index + 1));
+  }
+
+  for (const [index, state] of states.entries()) {
+    results.push(await test(state, "snapshot"));
+    save?.(results.flat());
+    // A step is confirmed after its successor, which tells whether a loss is a gap inside the queue library.
+    if (index > 0) await confirm(index - 1);
+  }
+  await confirm(states.length - 1);
+  return listUpTo(states.length);
+}

@@ -1,0 +1,117 @@
+// Checks that a job succeeds without any fault. A job that always fails behaves the same on every delivery, and would pass every test.
+import { stripVTControlCharacters } from "node:util";
+import { UsageError } from "../../../core/errors.ts";
+import { LOOPBACK_HOST } from "../../../core/host-names.ts";
+import { looksLikeError } from "../../../core/words.ts";
+import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
+import type { Deployment } from "../../../service/host/deployment.ts";
+import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
+import { hasJobIn, listBullQueues, readFailure } from "../../../service/queues/bull-keys.ts";
+import { adviseOnJobName } from "../../../service/queues/job-options.ts";
+import { hasRole } from "../../../service/queues/queues.ts";
+import { quotable } from "../../../service/shell.ts";
+
+/** Thrown if the job cannot be tested. The message is ready to show to the user. */
+export class UntestableJob extends UsageError {}
+
+/** Thrown if the job fails without any fault, so that no other test of it may pass either. */
+export class FailingJob extends UntestableJob {}
+
+/** Celery stores no failure unless it has a result backend, so only its log shows one. */
+const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
+
+const suggestStubFile = (host: string): string =>
+  `save this as stubs.mjs, adapt the reply, and add --scenario stubs.mjs:\n  export default { services: { "${host}": () => Response.json({ id: "1" }) } };`;
+
+function splitAddress(address: string): { host: string; port: number } {
+  const at = address.lastIndexOf(":");
+  return { host: address.slice(0, at), port: Number(address.slice(at + 1)) };
+}
+
+function explainRefusal(address: string): string {
+  const { host, port } = splitAddress(address);
+  if (port in UNSEEN_STORES)
+    return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), whose data Holdfast cannot see. Add --effect-command with a command that prints one line for each effect there. That run has no stubs, so use test accounts.`;
+  if (port in OWN_STORES)
+    return `The worker could not reach ${OWN_STORES[port]} at ${address}. ${OWN_STORES[port] === "Redis" ? "Make it read REDIS_URL, or set its own variable with --env 'NAME={url}'" : "Add --postgres with your schema file or migration command"}.`;
+  if (!port)
+    return `The job called ${host || "an outside host"} with a protocol that has no stub. Only HTTP/1.1, HTTPS and SMTP have one. To run without stubs, name the job's effect with --effect.`;
+  return `The job could not reach ${address}. If that is an HTTP server, ${suggestStubFile(LOOPBACK_HOST.test(host) ? address : host)}`;
+}
+
+/**
+ * Explains the first refused connection that matters: one to a store, or any since the job began.
+ * @param beforeJob how many connections had been refused by then
+ */
+export function explainRefusals(
+  { outside, player }: Deployment,
+  beforeJob = Number.POSITIVE_INFINITY,
+): string | undefined {
+  const refusal = outside.listRefusals().find((address, index) => {
+    const { host, port } = splitAddress(address);
+    if ([address, host, UNSEEN_STORES[port] ?? ""].some((name) => player.stubs.isIgnored(name))) return false;
+    return index >= beforeJob || port in UNSEEN_STORES || port in OWN_STORES;
+  });
+  return refusal && explainRefusal(refusal);
+}
+
+/**
+ * Call this before a worker takes the job. Call the returned function after the job: it throws a FailingJob unless the job succeeded.
+ * @param before the keys before the job was added
+ */
+export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => Promise<void> {
+  const {
+    data,
+    outside,
+    player: { stubs },
+    options: { plan },
+    processes,
+  } = deployment;
+  const [refusalsBefore, callsBefore] = [outside.listRefusals().length, stubs.received.length];
+  let [celeryFailure, loggedError]: (string | undefined)[] = [];
+  deployment.onOutput = (line) => {
+    if (CELERY_FAILURE.test(line)) celeryFailure ??= line;
+    if (looksLikeError(line)) loggedError ??= line;
+  };
+
+  async function findFailure(): Promise<[what: string, error: string | undefined] | undefined> {
+    const keys = await listKeyCopies(data.redis);
+    const created = [...keys].flatMap(([id, { key }]) =>
+      before.get(id)?.dump.equals(keys.get(id)!.dump) ? [] : String(key),
+    );
+    const fed = listBullQueues(keys).filter(({ keyStart }) => created.includes(`${keyStart}id`));
+    const sent = deployment.traffic.log.commands.map(({ words = [] }) => words);
+    for (const queue of fed) {
+      const error = await readFailure(data.redis, keys, queue, sent);
+      if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
+    }
+    if (stubs.hasDefaults && hasJobIn(["active"], keys, fed)) return ["The job did not finish, even", undefined];
+    const isGivenUp = created.some(
+      (key) => hasRole("owns", key) && (hasRole("givenUp", key) || key === "retry") && !fed.length,
+    );
+    if (celeryFailure || isGivenUp) return ["The job failed", celeryFailure ?? loggedError];
+    // A worker that catches its error may only store a status, which would be taken for the job's effect.
+    const hasCalled = stubs.received.slice(callsBefore).some((call) => stubs.isEffect(call));
+    if (loggedError && stubs.hasDefaults && !plan.effects && !hasCalled)
+      return ["The job made no outside call, and logged an error", loggedError];
+    return undefined;
+  }
+
+  return async () => {
+    deployment.onOutput = undefined;
+    const [failure, refusal] = [await findFailure(), explainRefusals(deployment, refusalsBefore)];
+    if (!failure && refusal) throw new FailingJob(refusal);
+    if (!failure) return;
+    const [what, error] = failure;
+    const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
+    const advice =
+      refusal ??
+      (call
+        ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
+        : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);
+    const quoted = error
+      ? `:\n  ${quotable(stripVTControlCharacters(error).replace(/\s+/g, " ").trim())}`
+      : `.${processes.quoteOutput()}`;
+    throw new FailingJob(`${what} without any fault${quoted}\n${advice}`);
+  };
+}

@@ -1,0 +1,259 @@
+// Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run re-enqueues the data that it stored.
+
+import type { Redis } from "ioredis";
+import type { UsageError } from "../../../core/errors.ts";
+import { importTypeScript } from "../../../core/load-module.ts";
+import type { RecordedJob } from "../../../service/host/deliveries.ts";
+import type { ActionSource } from "../../../races/real/runner.ts";
+import { describeQueueData, isQueueCommand, listNonQueueKeys, listQueueFields } from "../../../service/queues/job-commands.ts";
+import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
+import { measureSlowdown } from "../../../service/clock.ts";
+import { toKeyId } from "../../../service/data/access.ts";
+import type { Checkpoint } from "../../../service/data/data.ts";
+import type { DequeuedJob } from "../../../service/data/outcome.ts";
+import type { Deployment } from "../../../service/host/deployment.ts";
+import type { AppPlan } from "../../../service/plan.ts";
+import { nameCall } from "../../../service/providers/stubs.ts";
+import { listBullQueues } from "../../../service/queues/bull-keys.ts";
+import { adviseOnJobName } from "../../../service/queues/job-options.ts";
+import { hasRole } from "../../../service/queues/queues.ts";
+import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
+import type { ScenarioOutline } from "../../../service/scenario/trial.ts";
+import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
+import { captureFollowUp, listFinishedFollowUps } from "./follow-up.ts";
+import { classifyJobRow } from "./job-row.ts";
+import { addJob } from "./producer.ts";
+
+export const JOB_SCENARIO_NAME = "default";
+const JOB_ACTION_NAME = "job";
+/** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
+const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
+const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
+/** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
+const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
+
+/** What the job did in its first run. */
+export interface JobSummary {
+  /** The outside calls and emails that count as effects, and those that do not, such as reads. */
+  calls: string[];
+  uncountedCalls: string[];
+  /** The tables and key patterns in which the job left its own data. */
+  data: string[];
+  /** The tables and columns that are not compared. */
+  ignored: readonly string[];
+}
+
+export class JobSource implements ActionSource {
+  readonly backgroundWindowMs = 3_000;
+  outlines: ScenarioOutline[] = [];
+  summary: JobSummary | undefined;
+  /** The scenarios that redeliver this job's follow-up jobs. Each is named by the start of its queue's keys. */
+  followUps: string[] = [];
+  private readonly name: string;
+  private readonly additions: Omit<LoadedScenario, "actions">;
+  private facts: DequeuedJob | undefined;
+  /** The longest idle gap between two steps of the job, measured on its first run. */
+  private longestIdleMs: number | undefined;
+
+  /** Loads the user's optional file with stubs and ignored fields. @throws UsageError if the file is invalid */
+  static async open(
+    { scenario }: AppPlan,
+    cwd: string,
+    hasDefaultStubs = false,
+    name = JOB_SCENARIO_NAME,
+  ): Promise<JobSource> {
+    const given = scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript);
+    return new JobSource({ ...given, hasDefaultStubs }, name);
+  }
+
+  private constructor(additions: JobSource["additions"], name: string) {
+    this.name = name;
+    this.additions = additions;
+  }
+
+  get hosts(): string[] {
+    return Object.keys(this.additions.services ?? {});
+  }
+
+  /** The limitations of testing this job, for the report's "Not tested" list. */
+  get leftOut(): string[] {
+    return [
+      ...(this.facts ? [describeQueueData(this.facts)] : []),
+      ...(this.hosts.length === 0 && !this.additions.hasDefaultStubs
+        ? ["calls to external services, which need stubs (--scenario)"]
+        : []),
+    ];
+  }
+
+  async load(): Promise<LoadedScenario> {
+    // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
+    return { ...this.additions, actions: { [JOB_ACTION_NAME]: async () => new Response() } };
+  }
+
+  /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
+  async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
+    const { data, traffic, testbed, player, processes, options } = deployment;
+    const { deliveries } = testbed;
+    await deployment.startService();
+    await player.setUp();
+    const started = await data.makeCheckpoint();
+    const readAdded = await deliveries.beginAdding();
+    await addJob(deployment);
+    const dequeueTimeoutMs = options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown();
+    const added =
+      this.name === JOB_SCENARIO_NAME
+        ? await readAdded()
+        : await captureFollowUp(deployment, this.name, dequeueTimeoutMs);
+    if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
+    if (added.names.length === 0)
+      throw new UntestableJob(
+        "The --start command stored nothing in this run's Redis or PostgreSQL. Make it use REDIS_URL or DATABASE_URL.",
+      );
+    const queued = await data.makeCheckpoint();
+    player.stubs.received.length = 0;
+    const requireSuccess = watchFirstRun(deployment, started.keys);
+
+    // Commands that workers send before they receive the job count as background traffic.
+    traffic.begin([], []);
+    traffic.isStarting = true;
+    traffic.isRecording = true;
+    const startedAtMs = Date.now();
+    const offeredMs = performance.now();
+    const sources = await deliveries.offer(added, "first", dequeueTimeoutMs);
+    const waitedMs = performance.now() - offeredMs;
+    if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
+    if (sources.length === 0)
+      throw new UntestableJob(
+        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name${describeServedQueues(started.keys)}. For a slow worker, add --start-within.${processes.quoteOutput()}`,
+      );
+    const job = added.narrowTo(sources);
+    const seemsBusy = deliveries.completion.trackWorker(job);
+    await deliveries.freeWorkers();
+    const facts = await deliveries.describe(added, sources, waitedMs);
+    const knownMs = this.longestIdleMs;
+    const idleMs = await deliveries.completion.wait(
+      facts,
+      knownMs === undefined ? options.backgroundWindowMs : toIdleTimeoutMs(knownMs),
+      seemsBusy,
+    );
+    await requireSuccess();
+    this.longestIdleMs ??= idleMs;
+    facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
+    const lastCommands = this.findLastCommands(deployment, facts);
+    if (this.facts) facts.row = this.facts.row;
+    else {
+      const written = await listWrittenData(deployment, facts, queued);
+      this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
+      facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
+      this.outlines = [await this.describeOutline(deployment, facts, written)];
+      const { ignore } = this.outlines[0]!;
+      this.summary = {
+        ...written.summary,
+        data: written.summary.data.filter((name) => !ignore.includes(name)),
+        ignored: ignore,
+      };
+    }
+    this.facts = facts;
+    deliveries.recordedJob = { job, facts, ...lastCommands };
+
+    player.stubs.received.length = 0;
+    await deliveries.holdWorkers();
+    await data.restore(queued);
+    await job.remove();
+    const checkpoint = await data.makeCheckpoint();
+    traffic.gate.open();
+    // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
+    const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
+    return new Map([[this.name, { ...checkpoint, spared }]]);
+  }
+
+  /** A worker that cannot reach its store often exits or takes no job. The store is then the better explanation. */
+  explainError(deployment: Deployment, error: UsageError): UsageError {
+    // Mention TLS only after a failure, because the job may not need the connection that uses it.
+    if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
+    const refusal = !(error instanceof FailingJob) && error.code !== "OWN_SERVER" && explainRefusals(deployment);
+    return refusal ? new FailingJob(refusal) : error;
+  }
+
+  /** Finds the commands that mark the end of the job, from the traffic of its first run. */
+  private findLastCommands(
+    { traffic, effects }: Deployment,
+    facts: DequeuedJob,
+  ): Pick<RecordedJob, "lastStep" | "ending"> {
+    const sent = traffic.log.commands.filter(({ kind }) => !traffic.isBackgroundKind(kind));
+    const { kind, atMs = 0 } = sent.at(-1) ?? {};
+    const isEnding = atMs > effects.lastMs && sent.filter((other) => other.kind === kind).length === 1;
+    return {
+      lastStep: sent.findLast((command) => !isQueueCommand(command, facts))?.kind,
+      ending: isEnding && facts.idleMs! > SLOW_JOB_IDLE_THRESHOLD_MS ? kind : undefined,
+    };
+  }
+
+  /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
+  private async describeOutline(
+    { data, processes, options }: Deployment,
+    facts: DequeuedJob,
+    { tables, keys }: WrittenData,
+  ): Promise<ScenarioOutline> {
+    const queueFields = listQueueFields(facts, await data.readCatalog());
+    const changed = tables.filter((name) => !queueFields.includes(name));
+    if (changed.length + keys.length === 0 && this.name === JOB_SCENARIO_NAME)
+      throw new UntestableJob(describeMissingEffect(options.plan) + processes.quoteOutput());
+    return {
+      name: this.name,
+      actions: [JOB_ACTION_NAME],
+      idempotent: [],
+      ignore: [...(this.additions.ignore ?? []), ...queueFields],
+      hosts: this.hosts,
+      comparedKeys: [...new Set(keys.map(toKeyId))],
+      isJob: true,
+    };
+  }
+}
+
+interface WrittenData {
+  tables: string[];
+  keys: string[];
+  summary: Omit<JobSummary, "ignored">;
+}
+
+export const describeMissingEffect = (plan: AppPlan): string =>
+  `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
+  "If it writes to PostgreSQL, add --postgres; for a file or another store, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.";
+
+const adviseOnRedisTls = (process: string): string =>
+  `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`;
+
+function describeServedQueues(keys: KeyCopies): string {
+  const names = listBullQueues(keys).map(({ name }) => name);
+  return names.length > 0 ? `: the workers serve ${names.join(", ")}` : "";
+}
+
+/** Lists the tables that the job's run has changed, and the Redis keys that its own code used. */
+async function listWrittenData(
+  { data, traffic, player }: Deployment,
+  facts: DequeuedJob,
+  before: Checkpoint,
+): Promise<WrittenData> {
+  const keys = traffic.log.commands
+    .filter(({ kind }) => !traffic.isBackgroundKind(kind))
+    .flatMap((command) => listNonQueueKeys(command, facts));
+  keys.push(...(await listFollowUpQueues(data.redis, before.keys)));
+  const { stubs } = player;
+  const nameCalls = (areEffects: boolean) =>
+    stubs.received.filter((call) => stubs.isEffect(call) === areEffects).map(nameCall);
+  const stored = { ...(await data.readChanges()), ...(await data.readChangedKeys(before, keys.map(toKeyId), 0)) };
+  const summary = { calls: nameCalls(true), uncountedCalls: [...new Set(nameCalls(false))], data: Object.keys(stored) };
+  return { tables: Object.keys(await player.readEffects()), keys, summary };
+}
+
+/** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */
+export async function listFollowUpQueues(redis: Redis, queued: KeyCopies): Promise<string[]> {
+  const lists: string[] = [];
+  for (const [id, { db, key }] of await listKeyCopies(redis)) {
+    const name = key.toString("latin1");
+    const isKnown = queued.has(id) || hasRole("noJobs", name) || hasRole("running", name);
+    if (!isKnown && (await redis.select(db).then(() => redis.type(key))) === "list") lists.push(name);
+  }
+  return lists;
+}

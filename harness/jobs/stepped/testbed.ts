@@ -1,0 +1,257 @@
+// Saves and restores the service's Redis and PostgreSQL data, and restarts its workers with the fake clock at a chosen time.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { groupBy } from "../../core/collections.ts";
+import { subtractMultiset } from "../../races/judge/compare.ts";
+import { listKeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
+import { isMailCall } from "../../results/app-schema.ts";
+import { ANY_KEY } from "../../service/data/access.ts";
+import type { Checkpoint } from "../../service/data/data.ts";
+import type { Tables } from "../../service/data/outcome.ts";
+import { type Database, type EffectList, listLines, listRows } from "../../service/effect-lists.ts";
+import { jobIn } from "../../service/effects.ts";
+import { explainFixedProcesses } from "../../service/fixed-clock.ts";
+import type { Deployment } from "../../service/host/deployment.ts";
+import type { MovedClock } from "../../service/moved-clock.ts";
+import { isReadFromData } from "../../service/plan.ts";
+import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
+import { hasJobIn, listLockTokens } from "../../service/queues/bull-keys.ts";
+import { diffFields } from "./fields.ts";
+import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
+import { UntestableJob } from "./source/first-run.ts";
+import type { JobSummary } from "./source/source.ts";
+import { JobTimeline, PROVIDER } from "./timeline.ts";
+
+const DISCONNECT_TIMEOUT_MS = 2_000;
+/** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
+const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
+
+interface RestartOptions {
+  /** The data to restore. */
+  snapshot?: Snapshot | undefined;
+  /** Whether the snapshot's side effects still count, because it continues an earlier recovery. */
+  keepsEffects?: boolean;
+  /** How many times faster than real time the new workers' clocks run. */
+  speed?: number;
+  /** Whether the proxy pauses the new workers' commands. */
+  isPaused?: boolean;
+}
+
+/** Recipients differ between jobs, so all emails share one route. */
+const isSameRoute = (one: string, other: string): boolean => one === other || (isMailCall(one) && isMailCall(other));
+
+/** Thrown if the workers' output no longer tells which jobs were done. */
+export class MixedOutputError extends Error {}
+
+export class CrashTestbed {
+  readonly deployment: Deployment;
+  /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
+  fixedClockReason: string | undefined;
+  /** In the worker test, what the job did in its first run. Its effects are then its outside calls or, if it has none, its first write. */
+  readonly job: JobSummary | undefined;
+  readonly timeline: JobTimeline;
+  /** The data before any worker took the job. */
+  queued: Snapshot | undefined;
+  /** Decides what a stub does with an outside call. */
+  onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  private readonly database: Database | undefined;
+  /** The query of `--effect-sql` or the command of `--effect-command`. */
+  private effectList: EffectList | undefined;
+  private initialEffectLines: { text: string }[] = [];
+  private initialKeys: Tables = {};
+  private keptEffects: JobEffect[] = [];
+  private deadLockTokens: string[] = [];
+  private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
+  private checkpoint!: Checkpoint;
+
+  constructor(deployment: Deployment, database: Database | undefined, job?: JobSummary) {
+    this.deployment = deployment;
+    this.database = database;
+    this.job = job;
+    this.timeline = new JobTimeline(deployment);
+    if (job) deployment.player.stubs.onEffect = (call) => this.receiveCall(call);
+  }
+
+  private async receiveCall(call: OutsideEffect): Promise<ProviderFault | undefined> {
+    const { effects, traffic } = this.deployment;
+    // Calls that the job does not normally make, such as an alert about a failure, are not its effects.
+    if (!this.job!.calls.some((usual) => isSameRoute(usual, call.identity))) return undefined;
+    const entry = traffic.addTimelineEntry(PROVIDER, "output", call.identity);
+    const fault = await this.onCall?.(call);
+    entry.reply = fault !== "error" ? "accepted" : isMailCall(call.identity) ? "451" : "503";
+    entry.fault = fault && (fault === "error" ? "the provider fails" : "the reply is lost");
+    if (fault !== "error") effects.add({ ...call, text: call.identity }, PROVIDER, traffic);
+    return fault;
+  }
+
+  /** Whether the job has no effect but its data. Such an effect does not tell one job from another. */
+  get hasOnlyData(): boolean {
+    return this.job?.calls.length === 0;
+  }
+
+  /** Whether restoring the data restores the job's effects too. */
+  get hasEffectsInData(): boolean {
+    return this.hasOnlyData || isReadFromData(this.deployment.options.plan.effects);
+  }
+
+  private findFirstWrite(tables: Tables): JobEffect[] {
+    const { data, ignored } = this.job!;
+    const isOwn = (name: string) => !ignored.some((entry) => `${name}.`.startsWith(`${entry}.`));
+    const fields = this.queued ? [...diffFields(this.queued, { tables })] : [];
+    return fields.some(([name, { table }]) => data.includes(table) && isOwn(name))
+      ? [{ identity: `write to ${data.join(", ")}` }]
+      : [];
+  }
+
+  get clock(): MovedClock | undefined {
+    return this.fixedClockReason ? undefined : this.deployment.options.clock;
+  }
+
+  /** Whether one of the current workers has taken a Bull job, and has not finished it. Always false for other queues. */
+  isRunningJob({ keys }: Snapshot): boolean {
+    return hasJobIn(["active"], keys) && listLockTokens(keys).some((token) => !this.deadLockTokens.includes(token));
+  }
+
+  nowMs(): number {
+    return this.clock?.nowMs() ?? Date.now();
+  }
+
+  /** Starts the workers, and pauses their commands in the proxy. */
+  async start(): Promise<void> {
+    const { deployment } = this;
+    deployment.traffic.describesStatements = true;
+    await deployment.startService();
+    this.fixedClockReason = deployment.options.clock
+      ? explainFixedProcesses(deployment.processes.listPids())
+      : "this system or its Redis cannot use libfaketime";
+    await deployment.testbed.deliveries.holdWorkers();
+    this.checkpoint = await deployment.data.makeCheckpoint();
+    this.initialKeys = await deployment.data.readChangedKeys({ ...this.checkpoint, keys: new Map() }, [ANY_KEY], 0);
+    deployment.traffic.isRecording = true;
+    this.effectList = await this.openEffectList();
+    this.initialEffectLines = await this.readEffectLines();
+    await deployment.effects.forget();
+  }
+
+  private async openEffectList(): Promise<EffectList | undefined> {
+    const { plan, supervisor, cwd } = this.deployment.options;
+    const { effects } = plan;
+    if (effects?.in === "sql") return this.database && listRows(effects.query, this.database);
+    if (effects?.in !== "command") return undefined;
+    return listLines(effects.command, { supervisor, cwd, env: await this.deployment.makeTestEnvironment() });
+  }
+
+  /** Takes the output so far, which is that of a single job, as the control for the output of concurrent jobs. */
+  watchForMixedOutput(): void {
+    this.usualKeywordsPerLine = Math.max(1, this.deployment.effects.maxKeywordsPerLine);
+  }
+
+  /** @throws MixedOutputError after `watchForMixedOutput` */
+  async takeSnapshot(): Promise<Snapshot> {
+    const { data } = this.deployment;
+    if (this.deployment.effects.maxKeywordsPerLine > this.usualKeywordsPerLine) throw new MixedOutputError();
+    // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
+    const effects = await this.listEffects();
+    // A job that moves between the two reads would seem to be neither scheduled nor running.
+    const { keys, values } = await readWithKeyCopies(data.redis, () => this.readKeyTables());
+    const journals = new Map(
+      await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
+    );
+    const items = indexKeysAndRows(keys, [...journals.values()].flat());
+    const tables = { ...values, ...(await data.readChanges()) };
+    return {
+      timeMs: this.nowMs(),
+      keys,
+      journals,
+      items,
+      effects: this.hasOnlyData ? this.findFirstWrite(tables) : effects,
+      tables,
+    };
+  }
+
+  /** Reads the changed Redis keys, with the values that they had before the job was enqueued. */
+  private async readKeyTables(): Promise<Tables> {
+    const tables = await this.deployment.data.readChangedKeys(this.checkpoint, [ANY_KEY], 0);
+    for (const [name, table] of Object.entries(tables)) {
+      table.before = this.initialKeys[name]?.rows.filter(({ key }) => table.rows.some((row) => row.key === key));
+      table.rows = table.rows.filter(({ value }) => value !== null);
+    }
+    return tables;
+  }
+
+  /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
+  private async listEffects(): Promise<JobEffect[]> {
+    const { effects } = this.deployment.options.plan;
+    if (!isReadFromData(effects)) return [...this.keptEffects, ...(await this.deployment.effects.list())];
+    return subtractMultiset(await this.readEffectLines(), this.initialEffectLines)
+      .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
+      .map((identity) => ({ identity }));
+  }
+
+  private async readEffectLines(): Promise<{ text: string }[]> {
+    const lines = (await this.effectList?.read()) ?? [];
+    return lines.map((line) => ({ text: line.trim() })).filter(({ text }) => text !== "");
+  }
+
+  /**
+   * Kills the workers, and starts new workers no earlier than `timeMs`.
+   * Resolves with the effects that existed before the new workers started.
+   */
+  async restartAt(
+    timeMs: number,
+    { snapshot, keepsEffects, speed = 1, isPaused }: RestartOptions = {},
+  ): Promise<JobEffect[]> {
+    let effects: JobEffect[] = [];
+    const { processes, traffic, data, signal } = this.deployment;
+    await processes.crashAll(async () => {
+      // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
+      for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
+        await sleep(5, undefined, { signal });
+      traffic.gate.open();
+      if (isPaused) traffic.gate.close(processes.listWorkerNames("any"));
+      if (snapshot) {
+        await this.restore(snapshot);
+        this.keptEffects = keepsEffects ? snapshot.effects : [];
+      }
+      this.deadLockTokens = listLockTokens(snapshot?.keys ?? (await listKeyCopies(data.redis)));
+      if (this.clock) this.clock.programSpeed = speed;
+      effects = await this.listEffects();
+      if (timeMs > this.nowMs()) this.clock?.set(timeMs);
+      processes.beginSchedule();
+      traffic.begin([], []);
+      traffic.describesStatements = speed === 1;
+    });
+    return effects;
+  }
+
+  private async restore({ timeMs, keys, journals }: Snapshot): Promise<void> {
+    const { data, effects } = this.deployment;
+    this.clock?.set(timeMs);
+    const { tables: failed } = await data.restore({ ...this.checkpoint, keys });
+    for (const [database, journal] of journals)
+      for (const [table, rows] of groupBy(journal, ({ table }) => table))
+        if (!(await database.writeRows(rows))) failed.push(table);
+    if (failed.length > 0) throw new UntestableJob(`The table ${failed[0]} could not be restored.`);
+    await effects.forget();
+  }
+
+  /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */
+  createIdleMeter(): (sleepMs: number) => Promise<number> {
+    const { processes, traffic, signal } = this.deployment;
+    let polledMs = performance.now();
+    return async (sleepMs) => {
+      await sleep(sleepMs, undefined, { signal });
+      // A worker whose command is paused waits for Holdfast, and has not finished its job.
+      const isIdle = (await processes.isIdle()) && !traffic.gate.findNext(processes.listWorkerNames("any"));
+      const weight = isIdle ? 1 : BUSY_FRACTION_COUNTED_AS_IDLE;
+      const elapsedMs = performance.now() - polledMs;
+      polledMs += elapsedMs;
+      return weight * elapsedMs;
+    };
+  }
+
+  async close(): Promise<void> {
+    await this.effectList?.close?.();
+    await this.deployment.close();
+  }
+}

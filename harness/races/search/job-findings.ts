@@ -1,0 +1,130 @@
+// Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
+
+import { isReadOnly } from "../../redis/commands.ts";
+import type { SeenCommand } from "../../search/strategy.ts";
+import { toKeyTableName } from "../../service/data/outcome.ts";
+import { LONG_PAUSE, type Schedule } from "../../service/scenario/trial.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
+import { MAIL_COMMAND } from "../../traffic/link.ts";
+import { findPackageOfFile } from "../../traffic/places/places.ts";
+import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/timeline.ts";
+import type { RunVerdict } from "../judge/judge.ts";
+import { findLock } from "../../service/queues/job-commands.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { Profiler } from "./profiler.ts";
+
+/** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
+function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
+  const lockAndMark = 'check and set a "done" marker inside a lock, as in holdfast/examples/bullmq-handler.';
+  if (nearest.data.some(({ source }) => source === "calls"))
+    return steps.some(({ at }) => at.command === MAIL_COMMAND)
+      ? `SMTP has no idempotency key, so ${lockAndMark}`
+      : `Send an Idempotency-Key header that names the work. If the provider has no such keys, ${lockAndMark}`;
+  // A claim that is not atomic with the work would trade the duplicate for a lost job.
+  return steps.some(({ sql }) => sql !== undefined)
+    ? "In one transaction, claim the work with UPDATE … WHERE NOT done or an INSERT with a unique key, and do it only if that succeeded."
+    : 'Check a "done" marker, do the work and set the marker in one Lua script.';
+}
+
+export function explainDuplicateJob(
+  profiler: Profiler,
+  { schedule, run }: JudgedRun,
+  ruling: RunVerdict,
+): { cause: string; fix: string } {
+  const { mode, actions } = schedule.trial;
+  const [pause] = schedule.faults;
+  const { steps } = profiler.profiles.get(actions[0]!)!;
+  const lock = findLock(steps);
+  const fix = suggestIdempotencyFix(ruling, steps);
+  if (mode === "redelivered-and-killed")
+    return {
+      cause: "The second worker skipped the job but acknowledged it.",
+      fix: "Make the worker fail or retry later, unless the work is really complete.",
+    };
+  if (!pause) {
+    if (!lock)
+      return { cause: "The job is not idempotent, and a lock alone would not prevent a later redelivery.", fix };
+    const freed = mode === "redelivered-late" ? "has expired" : "is free again";
+    return {
+      cause: `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery.`,
+      fix: "While holding the lock, check whether the job is already done.",
+    };
+  }
+  const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
+  const step = withLuaScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
+  if (!lock) return { cause: `No lock keeps the second worker out while the first is about to send its ${step}.`, fix };
+  if (pause.name === LONG_PAUSE) return { cause: `The first worker continued after ${lock.name} had expired.`, fix };
+  if (pausedAt <= lock.takenAt)
+    return {
+      cause: `The first worker had not yet taken ${lock.name}, and did not repeat its check afterwards.`,
+      fix: "Check whether the job is done after you acquire the lock.",
+    };
+  if (pausedAt > lock.releasedAt)
+    return {
+      cause: `The first worker had released ${lock.name} before its ${step}, so the second took it.`,
+      fix: "Release the lock last.",
+    };
+  if (run.outcome?.redelivery === "waited")
+    return {
+      cause: `The second worker waited while the first held ${lock.name}, and then did the work again.`,
+      fix: "Check whether the job is done after you acquire the lock, with a read that sees what the first worker committed.",
+    };
+  return {
+    cause: `The first worker held ${lock.name}, and that did not keep the second out.`,
+    fix: "Check that both use the same lock name, and what the job does if it cannot acquire the lock.",
+  };
+}
+
+/** The line of the user's code that wrote what a redelivery harmed. Undefined unless exactly one line did. */
+export function findDuplicatedLine(
+  entries: readonly RecordedTimelineEntry[],
+  { nearest }: RunVerdict,
+): string | undefined {
+  const harmed = nearest.data.map(({ table, host }) => host ?? table);
+  const isHarmed = (name: string) =>
+    [name, toKeyTableName(name), name.split(".").at(-1)!].some((one) => harmed.includes(one));
+  const isRead = (verb: string) => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
+  const hasCalls = nearest.data.some(({ source }) => source === "calls");
+  const writes = skipHelperStackFrames(entries).filter(
+    ({ kind, text, touches = [] }) =>
+      kind === "command" &&
+      (text === MAIL_COMMAND ? hasCalls : touches.some(isHarmed) && !isRead(text.split(" ", 1)[0]!)),
+  );
+  const [place, ...others] = new Set(writes.map((entry) => entry.place));
+  return place && others.length === 0 && !findPackageOfFile(place) ? place : undefined;
+}
+
+export interface ToleratedFailure {
+  /** When the failure occurs, as a clause such as "if the job's lease expires". */
+  condition: string;
+  /** A hint that names the option which turns this tolerated failure into an error. Empty if the user has explicitly allowed the failure. */
+  advice: string;
+}
+
+/** Whether the queue library documents redelivery, or the user explicitly asked to test it. */
+export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
+  named.includes("redeliver") || profiler.profiles.get(action)?.timing.job?.library !== undefined;
+
+/** Explains why a failure caused by delivering a job twice is tolerated. Returns undefined if it must fail the run. `named` lists the `--only-faults` values. */
+export function findToleratedFailure(
+  profiler: Profiler,
+  { trial, faults }: Schedule,
+  ruling: RunVerdict,
+  named: readonly string[],
+): ToleratedFailure | undefined {
+  const { guarantee } = profiler.runner.subject;
+  const unlessNamed = (condition: string, ...names: string[]) =>
+    names.every((name) => named.includes(name))
+      ? undefined
+      : { condition, advice: `With --only-faults ${names.join(",")}, this fails the run.` };
+  const isKilled = trial.mode === "redelivered-and-killed";
+  const isRepeat = !isKilled && ruling.nearest.data.some(({ isExtra }) => isExtra);
+  if ((guarantee === "at-least-once" && isRepeat) || (guarantee === "at-most-once" && isKilled))
+    return { condition: `as --guarantee ${guarantee} allows`, advice: "" };
+  if (isKilled) return unlessNamed("if a worker dies after another has skipped its job", "redeliver", "worker-kill");
+  if (trial.mode === "redelivered-late" || faults[0]?.name === LONG_PAUSE)
+    return unlessNamed("if the job's lease expires", "redeliver", LONG_PAUSE);
+  return canBeRedelivered(profiler, trial.actions[0]!, named)
+    ? undefined
+    : unlessNamed("if your queue delivers the job again", "redeliver");
+}

@@ -1,0 +1,184 @@
+// Tests whether background jobs are idempotent: plans duplicate deliveries, and tracks tolerated failures and jobs that could not be tested.
+import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
+import { redactSecrets } from "../../core/secrets.ts";
+import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
+import type { Violation } from "../../search/properties.ts";
+import type { SearchResultAggregator } from "../../search/tally.ts";
+import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
+import { type Coverage, formatActionNames } from "./coverage.ts";
+import { describeQueueData } from "../../service/queues/job-commands.ts";
+import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
+import { listJobRequestRaces, listRedeliveryTests, listWorkerKillTests } from "./job-schedules.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { Profiler } from "./profiler.ts";
+import { createUntestedRouteRow } from "./routes.ts";
+import type { SearchTask } from "./schedules.ts";
+
+export interface JobRedeliveryOptions {
+  redelivers?: boolean | undefined;
+  /** The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults then fail the run. */
+  namedFaults?: readonly string[] | undefined;
+  /** If given, the search records here which kinds of redelivery happened. */
+  deliveries?: DeliveryOutcomes | undefined;
+}
+
+/** For each kind of redelivery that happened without a further fault, whether it ever changed the job's outcome. */
+export type DeliveryOutcomes = Partial<Record<"afterwards" | "concurrently", { isHarmful: boolean }>>;
+
+/** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
+const MAX_KILLS_PER_JOB = 2;
+
+const NOT_REDELIVERED_MESSAGE =
+  "No second worker took the job when it was redelivered. Start two worker processes, as with --workers 2 or --role 'worker:2=…'. If there are two already, restoring the job's keys and rows may not be enough for this queue.";
+const JOB_WROTE_NOTHING_MESSAGE =
+  "The job wrote no row and no key, and called no stub, so a duplicate run cannot be detected.";
+
+/** Classifies a duplicate-delivery test by its extra fault: a worker kill, lock expiry or none. A tolerated failure is reported once per class. */
+const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string =>
+  task.trial.mode === "redelivered-and-killed"
+    ? "kill"
+    : task.trial.mode === "redelivered-late" || task.faults[0]?.name === LONG_PAUSE
+      ? "lease"
+      : "plain";
+
+export class JobRedeliveryTester {
+  private readonly jobs: { profiler: Profiler; action: string; target: string }[] = [];
+  private readonly coverage: Coverage;
+  private readonly tally: SearchResultAggregator;
+  private readonly namedFaults: readonly string[];
+  private readonly redelivers: boolean;
+  private readonly deliveries: DeliveryOutcomes | undefined;
+  /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
+  private readonly harms = new Map<string, Map<string, string | undefined>>();
+  private readonly kills = new Map<string, number>();
+
+  constructor(
+    { redelivers = false, namedFaults = [], deliveries }: JobRedeliveryOptions,
+    coverage: Coverage,
+    tally: SearchResultAggregator,
+  ) {
+    this.redelivers = redelivers;
+    this.deliveries = deliveries;
+    this.namedFaults = namedFaults;
+    this.coverage = coverage;
+    this.tally = tally;
+  }
+
+  listTasks(profiler: Profiler): SearchTask[] {
+    const { outline, profiles } = profiler;
+    const adding = [...profiles].filter(([, { timing }]) => timing.job && !outline.isPairOnly);
+    return adding.flatMap(([action, { steps }]) => {
+      const earlyJobTasks = outline.isJob ? [] : listJobRequestRaces(profiler, action);
+      if (!this.redelivers) return earlyJobTasks;
+      const redeliveries = listRedeliveryTests(profiler, action);
+      const target = formatActionNames(redeliveries[0]!);
+      this.jobs.push({ profiler, action, target });
+      if (!outline.isJob && !steps.some(({ isWrite }) => isWrite))
+        this.coverage.untestedJobs.set(target, JOB_WROTE_NOTHING_MESSAGE);
+      return [...earlyJobTasks, ...redeliveries];
+    });
+  }
+
+  noteOutcome(task: SearchTask, { run }: JudgedRun, isHarmful: boolean): void {
+    const { deliveries } = this;
+    const redelivery = run.outcome?.redelivery ?? "not taken";
+    if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
+    const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
+    if (!deliveries[kind]?.isHarmful) deliveries[kind] = { isHarmful };
+  }
+
+  /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */
+  isRedundant(task: SearchTask): boolean {
+    if (!isRedelivered(task.trial)) return false;
+    const [target, sort] = [formatActionNames(task), classifyRedelivery(task)];
+    const harms = this.harms.get(target);
+    if (this.coverage.untestedJobs.has(target)) return true;
+    if (sort !== "plain") return Boolean(harms?.has("plain") || harms?.has(sort));
+    // Even with a tolerated failure, a pass needs a delivery while the job is running.
+    return harms?.get(sort) !== undefined && this.coverage.listTried(IDEMPOTENT)[target] === true;
+  }
+
+  /** After a job has survived delivery to two workers, returns further test cases in which the first worker is killed. */
+  listFollowUpTasks(task: SearchTask, { run }: JudgedRun): SearchTask[] {
+    const target = formatActionNames(task);
+    if (run.outcome?.redelivery === "not taken") this.coverage.untestedJobs.set(target, NOT_REDELIVERED_MESSAGE);
+    const kills = (this.kills.get(target) ?? 0) < MAX_KILLS_PER_JOB ? listWorkerKillTests(task, run) : [];
+    this.kills.set(target, (this.kills.get(target) ?? 0) + kills.length);
+    return kills;
+  }
+
+  /** If this failure of a redelivered job is tolerated, lists it under "Not guaranteed" in the report and returns true. */
+  tolerate(task: SearchTask, { ruling }: JudgedRun, { message }: Violation): boolean {
+    if (!isRedelivered(task.trial) || !ruling) return false;
+    const excuse = findToleratedFailure(task.profiler, task, ruling, this.namedFaults);
+    const [harm] = message.split("\n", 1);
+    const harms = this.harms.get(formatActionNames(task)) ?? new Map<string, string | undefined>();
+    const isListed = harms.get(classifyRedelivery(task)) !== undefined;
+    this.harms.set(
+      formatActionNames(task),
+      harms.set(classifyRedelivery(task), excuse && `It breaks ${excuse.condition}: ${harm}`),
+    );
+    if (!excuse) return false;
+    if (isListed) return true;
+    this.tally.noteLimit({
+      property: IDEMPOTENT,
+      message: `"${IDEMPOTENT}" breaks ${excuse.condition}: ${harm} ${excuse.advice}`.trim(),
+    });
+    return true;
+  }
+
+  /** Marks idempotence as untested for jobs that could not be redelivered. With `--tests`, the route table shows this instead. */
+  reportUntested(): void {
+    for (const { profiler, action, reason } of this.listUntested())
+      if (!profiler.outline.recorded && canBeRedelivered(profiler, action, this.namedFaults))
+        this.tally.markUntested(
+          IDEMPOTENT,
+          profiler.outline.isJob ? reason : `${prefixWithScenarioName(profiler.outline.name, action)}: ${reason}`,
+        );
+  }
+
+  listLeftOut(): string[] {
+    const queueTables = this.jobs.flatMap(({ profiler, action }) => {
+      const job = profiler.profiles.get(action)!.timing.job!;
+      return profiler.outline.isJob || job.library || job.tables.length === 0 ? [] : describeQueueData(job);
+    });
+    const deliveries = this.listUntested()
+      .filter(
+        ({ profiler, action }) => !profiler.outline.recorded && !canBeRedelivered(profiler, action, this.namedFaults),
+      )
+      .map(
+        ({ profiler, action, reason }) =>
+          `a second delivery of ${formatJobLabel(action, profiler.outline)} (${reason.split(".", 1)[0]})`,
+      );
+    return [...deliveries, ...new Set(queueTables)];
+  }
+
+  private listUntested(): { profiler: Profiler; action: string; reason: string }[] {
+    return this.jobs.flatMap(({ profiler, action, target }) => {
+      const reason = this.coverage.untestedJobs.get(target);
+      return reason === undefined ? [] : { profiler, action, reason };
+    });
+  }
+
+  /** Builds the report's rows for the redelivered jobs. @param found all violations, including known findings */
+  listRoutes(
+    found: readonly Pick<Violation, "kind" | "message">[],
+    pending: readonly SearchTask[],
+  ): HttpRouteOutcome[] {
+    const tried = this.coverage.listTried(IDEMPOTENT);
+    return this.jobs.flatMap(({ profiler, action, target }): HttpRouteOutcome | [] => {
+      const route = redactSecrets(formatJobLabel(action, profiler.outline));
+      const harm = found.find(({ kind }) => kind === route)?.message.split("\n", 1)[0];
+      if (harm) return { route, grade: "wrong data", detail: harm.replace(route, "it") };
+      const reason = this.coverage.findReason(profiler) ?? this.coverage.untestedJobs.get(target);
+      if (reason) return { route, grade: "left out", detail: reason };
+      if (pending.some((task) => task.profiler === profiler && isRedelivered(task.trial)))
+        return createUntestedRouteRow(route);
+      // The job was not delivered twice. Report it as untested, unless it is not in `tried` at all, which means that another machine (`--shard`) tests it.
+      if (!tried[target])
+        return target in tried ? { route, grade: "left out", detail: "It was not delivered twice." } : [];
+      const limit = this.harms.get(target)?.get("plain");
+      return { route, grade: "held", ...(limit && { detail: limit.replace(route, "it") }) };
+    });
+  }
+}

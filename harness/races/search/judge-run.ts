@@ -1,0 +1,189 @@
+// Runs a test case and compares its result with sequential runs of the same requests. A mismatch is checked against one more such run before it is reported.
+
+import { isAccepted, isSuccess, type Outcome } from "../../service/data/outcome.ts";
+import type { TestRunSettings } from "../../service/scenario/testbed.ts";
+import { isRedelivered, type ScenarioTrial, type Schedule, testsClientRetry } from "../../service/scenario/trial.ts";
+import { dropPeriodicExternalCalls } from "../judge/idle.ts";
+import { isViolation, judge, type RunVerdict, type SequentialRunResults } from "../judge/judge.ts";
+import {
+  countSuccesses,
+  isConflictResponse,
+  listAllowedRetryExecutions,
+  listBackToBackOrders,
+  listSequentialOrders,
+  type SequentialRequestOrder,
+} from "../judge/orders.ts";
+import { mayHaveScheduledRetry } from "./job-schedules.ts";
+import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
+import type { Run, ScheduleRunOptions } from "./runner.ts";
+
+export interface JudgedRun {
+  schedule: Schedule;
+  run: Run;
+  /** The result of comparing this run with sequential runs of the same requests. Undefined if the run ended early, for example by a crash. */
+  ruling: RunVerdict | undefined;
+  /** Compares a later snapshot of the data with the same expected results, to see whether the service has repaired it. */
+  judgeAgain?(outcome: Outcome): RunVerdict;
+}
+
+const findActionToRepeatAfterFault = (trial: ScenarioTrial): string | undefined =>
+  testsClientRetry(trial) ? trial.actions[0] : undefined;
+
+export const runSchedule = (
+  profiler: Profiler,
+  schedule: Schedule,
+  options?: ScheduleRunOptions,
+  hints?: Partial<TestRunSettings>,
+): Promise<Run> => profiler.play(schedule, { probe: findActionToRepeatAfterFault(schedule.trial), ...hints }, options);
+
+/** Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs. @throws BaselineFailedError, FlakyRunError */
+export async function runAndCheckSchedule(
+  profiler: Profiler,
+  schedule: Schedule,
+  options?: ScheduleRunOptions,
+  played?: Run,
+): Promise<JudgedRun> {
+  const first = await judgeRun(profiler, schedule, played ?? (await runSchedule(profiler, schedule, options)));
+  if (profiler.runner.warm && schedule.trial.mode === "together")
+    return await raceWithoutPauses(profiler, first, options);
+  if (first.ruling?.grade !== "blocked") return first;
+  return await judgeRun(
+    profiler,
+    schedule,
+    await runSchedule(profiler, schedule, options, { waitsForLockExpiry: true }),
+  );
+}
+
+/** Limits on how often two requests are simply sent concurrently: `least` to `most` times, stopping after about `commands` database commands. */
+const RACE_ATTEMPT_LIMITS = { least: 6, most: 24, commands: 600 };
+/** A race that was found by simply sending two requests concurrently recurs only by chance, so reproducing it gets this many times as many attempts. */
+const REPRODUCTION_ATTEMPTS_FACTOR = 8;
+/** An action whose background work takes longer than this is raced only the minimum number of times, because each run is slow. */
+const SLOW_ACTION_THRESHOLD_MS = 50;
+
+function countRaceAttempts(profiler: Profiler, { actions }: ScenarioTrial): number {
+  const { least, most, commands } = RACE_ATTEMPT_LIMITS;
+  const profiles = actions.map((action) => profiler.profiles.get(action)!);
+  if (profiles.some(({ timing }) => timing.backgroundMs > SLOW_ACTION_THRESHOLD_MS) || profiler.awaitsPolls(actions))
+    return least;
+  const sent = profiles.flatMap((profile) => profile.commands).filter(({ isAfterWork }) => !isAfterWork).length;
+  return Math.max(least, Math.min(most, Math.floor(commands / sent)));
+}
+
+/**
+ * Repeatedly sends both requests concurrently without pauses, to catch races that pausing commands cannot. Returns the first violation, if
+ * there is one.
+ * @throws BaselineFailedError, FlakyRunError
+ */
+async function raceWithoutPauses(
+  profiler: Profiler,
+  first: JudgedRun,
+  options?: ScheduleRunOptions,
+): Promise<JudgedRun> {
+  const { schedule } = first;
+  const { actions } = schedule.trial;
+  const most = countRaceAttempts(profiler, schedule.trial) * (options?.isForReport ? REPRODUCTION_ATTEMPTS_FACTOR : 1);
+  let telling = first;
+  for (let [pairs, judged] = [1, first]; ; pairs++) {
+    const { ruling, run } = judged;
+    if (!ruling) return judged;
+    // Stop repeating the race at the first 429, because an in-memory rate limiter would reject all further requests too.
+    if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? judged : telling;
+    // Ignore unexpected data that a background timer wrote. The race is repeated so often that a timer is bound to fire during some run.
+    if (isViolation(ruling) && !profiler.isCausedByTimer(ruling)) {
+      // Run the requests sequentially just as often. If the service is merely nondeterministic, those runs will differ too, and no race is reported.
+      for (let runs = 1; runs < pairs; runs++) await profiler.findBaselines({ mode: "serial", actions }, "one more");
+      return judged;
+    }
+    if (!isViolation(ruling) && (ruling.grade !== "held" || isViolation(telling.ruling!))) telling = judged;
+    if (pairs >= most) return telling;
+    judged = await judgeRun(profiler, schedule, await runSchedule(profiler, { ...schedule, variant: pairs }, options));
+  }
+}
+
+/** Caches sequential runs early. Confirming a bug needs two from different seconds, so this saves a wait per bug. Errors are ignored, as they recur later. */
+export async function precomputeSequentialRuns(
+  trials: readonly { profiler: Profiler; trial: ScenarioTrial }[],
+): Promise<void> {
+  for (const { profiler, trial } of trials) {
+    if (!(profiler.outline.sharesStart || profiler.outline.recorded) || trial.actions.length < 2) continue;
+    for (const actions of [trial.actions, trial.actions.toReversed()])
+      await profiler.findBaselines({ mode: "serial", actions }, 2).catch((error: unknown) => {
+        if (!(error instanceof FlakyRunError || error instanceof BaselineFailedError)) throw error;
+      });
+  }
+}
+
+/** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */
+export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
+  return (
+    testsClientRetry(trial) ||
+    (trial.mode === "overtaken" && mayHaveScheduledRetry(profiler, trial.actions[0]!, run.commands))
+  );
+}
+
+/** Reruns a failed test case, and gives the service its full recovery time to repair the data. That is slow, so it is done only after partial work was found. */
+export function recheckAfterRecovery(
+  profiler: Profiler,
+  { schedule, run, judgeAgain }: JudgedRun,
+  repairWaitMs?: number,
+): Promise<JudgedRun> {
+  const isRepaired = (outcome: Outcome) =>
+    !isViolation(
+      judgeAgain!({ ...dropPeriodicExternalCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }),
+    );
+  return runAndCheckSchedule(profiler, schedule, { isForReport: true, isRepaired, repairWaitMs });
+}
+
+export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run): Promise<JudgedRun> {
+  const { outcome } = run;
+  if (!outcome) return { schedule, run, ruling: undefined };
+  const { trial } = schedule;
+  const { warm, subject } = profiler.runner;
+  const isJobTrial = isRedelivered(trial) || trial.mode === "overtaken";
+  const rules = {
+    ...profiler.rules,
+    ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueFields(trial.actions[0]!) : [])],
+    allowsRepeats: testsClientRetry(trial) && subject.guarantee === "at-least-once",
+    isRecordedRequest: profiler.outline.recorded !== undefined,
+    isRace: trial.actions.length === 2,
+  };
+  const gather = async (orders: readonly SequentialRequestOrder[], count: number | "one more") => {
+    const found: SequentialRunResults[] = [];
+    for (const order of orders)
+      found.push({ order, outcomes: await profiler.findBaselines(order, count, findActionToRepeatAfterFault(trial)) });
+    return found;
+  };
+  const orders = await listAcceptableSequentialOrders(profiler, trial, outcome);
+  let baselines = await gather(orders, 2);
+  let ruling = judge(outcome, baselines, rules);
+  if (isViolation(ruling)) {
+    // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a later second before reporting a mismatch.
+    await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
+    const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
+    const refusals = hasBackground && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
+    baselines = [
+      ...(await gather(orders, warm ? "one more" : 3)),
+      // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise their background work may itself have raced.
+      ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
+    ];
+    ruling = judge(outcome, baselines, rules);
+  }
+  return { schedule, run, ruling, judgeAgain: (other) => judge(other, baselines, rules) };
+}
+
+async function listAcceptableSequentialOrders(
+  profiler: Profiler,
+  trial: ScenarioTrial,
+  { answers }: Outcome,
+): Promise<SequentialRequestOrder[]> {
+  const { actions } = trial;
+  if (testsClientRetry(trial)) {
+    const twice = await profiler.findBaselines({ mode: "serial", actions: [...actions, ...actions] }, 2);
+    return listAllowedRetryExecutions(answers, countSuccesses(answers, twice));
+  }
+  if (actions.length === 1) return [{ mode: "serial", actions }];
+  return listSequentialOrders(answers, (answer) =>
+    profiler.outline.recorded ? !isAccepted(answer) : isConflictResponse(answer, answers),
+  );
+}

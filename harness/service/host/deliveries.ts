@@ -1,0 +1,339 @@
+// Controls which worker receives a job and when, so that redelivery can be tested without waiting for the queue's timeouts.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { measureSlowdown } from "../clock.ts";
+import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
+import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
+import { queueWith } from "../queues/queues.ts";
+import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
+import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
+import { isQueueCommand } from "../queues/job-commands.ts";
+import { JobCompletionDetector } from "../queues/job-completion.ts";
+import { QueuedJob, takeSnapshot } from "../queues/queued-job.ts";
+import type { TestbedDependencies } from "./testbed-parts.ts";
+
+/** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
+const DEQUEUE_TIMEOUT_MS = 15_000;
+const toDequeueTimeoutMs = (waitedMs: number): number => (DEQUEUE_TIMEOUT_MS + 3 * waitedMs) * measureSlowdown();
+/** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
+const BLOCKED_THRESHOLD_MS = 3_000;
+/** How long to wait for a worker to retry after it failed to acquire a lock. */
+const LOCK_RETRY_WAIT_MS = 1_200;
+/** When a second worker keeps retrying a job's lock, the test waits for at most this many retries. */
+const MAX_LOCK_RETRIES = 40;
+const POLL_INTERVAL_MS = 5;
+
+/** The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling lock expiry. */
+interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
+  duringPause: ProxiedCommand[] | undefined;
+  waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
+  nextPause(): Promise<void>;
+  expireLeases(pause: PausedCommandHandle | undefined, job?: DequeuedJob): Promise<boolean>;
+  freezeLeases(): Promise<() => Promise<void>>;
+}
+
+/** A copy of the job that the user's producer (`--start` or `--bullmq`) enqueued. Each test run puts this copy back into the queue. */
+export interface RecordedJob {
+  job: QueuedJob;
+  facts: DequeuedJob;
+  /** The last database command of the job's own code, with its values stripped. The queue library's commands do not count. */
+  lastStep: string | undefined;
+  /** The command that signals the job's end, such as its acknowledgement. Set only for jobs with long sleeps, where waiting for an idle worker would be slow. */
+  ending: string | undefined;
+}
+
+export class JobDeliveryController implements JobDelivery {
+  /** The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue the jobs. */
+  recordedJob: RecordedJob | undefined;
+  readonly completion: JobCompletionDetector;
+  private readonly parts: TestbedDependencies;
+  private readonly testbed: JobDeliveryDependencies;
+  /** When the first worker dequeued the job, in ms since the test run began. */
+  private takenMs = 0;
+  /** The number of job acknowledgements (or other final commands) to wait for: one for each worker that is running the job and is not paused. */
+  private expectedFinalCommands = 0;
+  /** The lock commands that the worker has been seen not to retry after a failure, so that later runs need not wait for a retry. */
+  private readonly refusalsWithoutRetry = new Set<string>();
+
+  constructor(parts: TestbedDependencies, testbed: JobDeliveryDependencies) {
+    this.parts = parts;
+    this.testbed = testbed;
+    this.completion = new JobCompletionDetector(parts);
+  }
+
+  /** Whether every worker that is running the job, except a paused one, has sent the job's final command. */
+  get haveEnded(): boolean {
+    return this.recordedJob?.ending !== undefined && this.countFinalCommands() >= this.expectedFinalCommands;
+  }
+
+  private countFinalCommands(): number {
+    return this.parts.traffic.log.commands.filter(({ kind }) => kind === this.recordedJob?.ending).length;
+  }
+
+  /** Pauses all worker commands in the proxy, so that no worker can take a job. */
+  async holdWorkers(): Promise<void> {
+    const { traffic, data } = this.parts;
+    traffic.gate.close(this.parts.processes.listWorkerNames("any"));
+    await traffic.withdrawReads(() => data.unblockClients());
+    // Wait for the workers' in-flight queue polls, which could otherwise dequeue the job too early. Stop waiting if a poll is blocked on a lock.
+    for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_THRESHOLD_MS && !(await data.hasLockWaiter()); ms += 1)
+      await this.sleep(1);
+  }
+
+  /** Pauses the workers, and returns a function that reads the keys and rows stored since then, which contain the new job. */
+  async beginAdding(): Promise<() => Promise<QueuedJob>> {
+    const { data, traffic, processes } = this.parts;
+    await this.holdWorkers();
+    const before = await takeSnapshot(data);
+    return async () => {
+      await processes.waitUntilIdle();
+      return await QueuedJob.read(data, before, traffic.log.notifications);
+    };
+  }
+
+  /** Sends a request while the workers are paused, to capture its job as `added`. If the request waits for a worker, they are resumed and nothing is captured. */
+  private async enqueue(
+    start: () => Promise<Answer>,
+    answerMs = BLOCKED_THRESHOLD_MS / 2,
+  ): Promise<{ answer: Answer; added?: QueuedJob }> {
+    if (this.recordedJob) {
+      this.expectedFinalCommands = 1;
+      await this.holdWorkers();
+      await this.recordedJob.job.put();
+      return { answer: await start(), added: this.recordedJob.job };
+    }
+    const readAdded = await this.beginAdding();
+    const answering = start();
+    if ((await this.testbed.waitForRival(answering, { answerMs, backgroundMs: 0 })) === "finished")
+      return { answer: await answering, added: await readAdded() };
+    this.parts.traffic.gate.open();
+    return { answer: await answering };
+  }
+
+  /** Waits until the paused first worker sends a command, so that a short offer also reaches a worker that rarely polls. */
+  async waitForPoll({ waitedMs }: DequeuedJob): Promise<void> {
+    const { traffic, processes } = this.parts;
+    const endMs = performance.now() + toDequeueTimeoutMs(waitedMs);
+    while (!traffic.gate.findNext(processes.listWorkerNames("first")) && performance.now() < endMs)
+      await this.sleep(POLL_INTERVAL_MS);
+  }
+
+  /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
+  async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
+    const { traffic } = this.parts;
+    const workers = this.parts.processes.listWorkerNames(delivery);
+    const findTaken = await job.trackRemoval();
+    for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
+      // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous command has completed, so the check is current.
+      const passNext = traffic.gate.findNext(workers);
+      const sources = await findTaken();
+      if (sources.length > 0) {
+        traffic.addTimelineEntry(
+          workers.length === 1 ? workers[0]! : "workers",
+          "life",
+          `takes the job${delivery === "second" ? " again" : ""}`,
+        );
+        traffic.isStarting = false;
+        traffic.gate.open(workers);
+        return sources;
+      }
+      if (passNext) passNext();
+      else await this.sleep(POLL_INTERVAL_MS);
+    }
+    return [];
+  }
+
+  /** Lets a worker dequeue the job from the queue that an earlier run identified. Resolves with false if no job was enqueued, or no worker took it. */
+  private async offerKnown(
+    added: QueuedJob | undefined,
+    { sources, waitedMs }: DequeuedJob,
+    delivery: "first" | "second",
+  ): Promise<boolean> {
+    if (!added?.names.some((name) => sources.includes(name))) return false;
+    return (await this.offer(added.narrowTo(sources), delivery, toDequeueTimeoutMs(waitedMs))).length > 0;
+  }
+
+  /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
+  async freeWorkers(): Promise<void> {
+    await this.parts.processes.waitUntilIdle();
+    this.parts.traffic.gate.open();
+  }
+
+  async describe(added: QueuedJob, sources: string[], waitedMs: number): Promise<DequeuedJob> {
+    const job = added.narrowTo(sources);
+    const { processes } = this.parts;
+    const present = await this.parts.data.listKeyNames();
+    const tables = job.tables.map(({ name }) => name);
+    return {
+      sources,
+      keys: job.keys.map(({ name }) => name),
+      tables: [...new Set([...tables, ...(await added.listEventLogs(sources))])],
+      library: (tables.length > 0 ? tables : [...sources, ...present])
+        .map((name) => queueWith("deliversAgain", name))
+        .find(Boolean),
+      groups: [...new Set(processes.workers.map(({ group }) => group))],
+      waitedMs,
+      lastEffectMs: 0,
+    };
+  }
+
+  /** Waits until the worker has sent an expected command. Waiting for idleness is not enough, because on a busy machine a worker can look idle in mid-job. */
+  private async awaitStep(hasCome: () => boolean): Promise<void> {
+    const { processes, backgroundWindowMs } = this.parts;
+    for (
+      let idleForMs = 0;
+      this.recordedJob?.lastStep && !hasCome() && idleForMs < backgroundWindowMs;
+      await this.sleep(POLL_INTERVAL_MS)
+    )
+      if (await processes.isIdle()) idleForMs += POLL_INTERVAL_MS;
+  }
+
+  async discover(start: () => Promise<Answer>): ReturnType<JobDelivery["discover"]> {
+    const { traffic, backgroundWindowMs, effects } = this.parts;
+    const { recordedJob } = this;
+    if (recordedJob) {
+      const answer = await this.deliver({ start, answerMs: 0, backgroundMs: 0, job: recordedJob.facts });
+      await this.completion.wait(recordedJob.facts, recordedJob.facts.idleMs!);
+      return { answer, answeredMs: this.takenMs, job: { ...recordedJob.facts, lastEffectMs: effects.lastMs } };
+    }
+    const { answer, added } = await this.enqueue(start);
+    const answeredMs = traffic.nowMs();
+    const hasStored = added !== undefined && added.names.length > 0;
+    const sources = hasStored ? await this.offer(added, "first", backgroundWindowMs) : [];
+    const waitedMs = traffic.nowMs() - answeredMs;
+    await this.freeWorkers();
+    if (!hasStored) await this.testbed.observe("background");
+    if (!added || sources.length === 0) return { answer, answeredMs, job: undefined };
+    const job = await this.describe(added, sources, waitedMs);
+    await this.completion.wait(job, backgroundWindowMs);
+    return { answer, answeredMs, job };
+  }
+
+  async deliver(action: TimedAction): Promise<Answer> {
+    return (await this.deliverFirst(action)).answer;
+  }
+
+  /** Runs the action and delivers its job to the first worker. `job` is absent if no worker took one. */
+  private async deliverFirst({
+    start,
+    answerMs,
+    job: facts,
+  }: TimedAction): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
+    const { answer, added } = await this.enqueue(start, answerMs + BLOCKED_THRESHOLD_MS / 2);
+    const isTaken = await this.offerKnown(added, facts!, "first");
+    this.takenMs = this.parts.traffic.nowMs();
+    await this.freeWorkers();
+    const { commands, pauses } = this.parts.traffic.log;
+    if (isTaken)
+      await this.awaitStep(() => pauses.length > 0 || commands.some(({ kind }) => kind === this.recordedJob!.lastStep));
+    return { answer, job: isTaken ? added!.narrowTo(facts!.sources) : undefined };
+  }
+
+  async redeliver(action: TimedAction, mode: Mode): ReturnType<JobDelivery["redeliver"]> {
+    const { testbed } = this;
+    const { pauses } = this.parts.traffic.log;
+    let result!: Awaited<ReturnType<JobDelivery["redeliver"]>>;
+    await testbed.withFaults(async () => {
+      const paused = testbed.nextPause();
+      const { answer, job } = await this.deliverFirst(action);
+      await Promise.race([paused, testbed.waitForBackgroundWork(action.backgroundMs)]);
+      const pause = pauses.shift();
+      const isDue = job && (pause || mode === "redelivered-afterwards" || mode === "redelivered-late");
+      this.parts.traffic.endFaults();
+      if (!isDue) pause?.release();
+      result = { answer, redelivery: isDue ? await this.deliverAgain(job, action, mode, pause) : undefined };
+    });
+    return result;
+  }
+
+  private async deliverAgain(
+    job: QueuedJob,
+    action: TimedAction,
+    mode: Mode,
+    pause: PausedCommandHandle | undefined,
+  ): Promise<RedeliveryResult> {
+    const { testbed } = this;
+    const { traffic, processes } = this.parts;
+    const { commands } = traffic.log;
+    const expires = mode === "redelivered-late" || pause?.fault.name === LONG_PAUSE;
+    if (expires && !(await testbed.expireLeases(pause, action.job))) {
+      pause?.release();
+      return "needless";
+    }
+    // Keep the first worker's locks from expiring while it is paused, because this test is about command order and not lock expiry.
+    const thaw = await testbed.freezeLeases();
+    await this.holdWorkers();
+    const sentBefore = commands.length;
+    this.expectedFinalCommands = this.countFinalCommands() + 1;
+    traffic.describesStatements = true;
+    // If the same process receives the job both times, give the second delivery its own column in the report's timeline.
+    const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
+    traffic.lane = lane;
+    const requeued = await job.putAgain(action.job!.row?.kept ?? []);
+    const isTaken = await this.offerKnown(requeued, action.job!, "second");
+    const hasBegun = () =>
+      !isTaken ||
+      commands
+        .slice(sentBefore)
+        .some((command) => !isQueueCommand(command, action.job!) && !traffic.isBackgroundKind(command.kind));
+    const secondRun = this.freeWorkers()
+      .then(() => this.awaitStep(hasBegun))
+      .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
+    // Extend the second worker's timeout by the idle period that detects a job's end. Otherwise that period would look like waiting for a lock.
+    const timing = { answerMs: action.backgroundMs + LOCK_RETRY_WAIT_MS, backgroundMs: action.backgroundMs };
+    const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
+    testbed.duringPause = commands.slice(sentBefore);
+    traffic.lane = undefined;
+    traffic.gate.open();
+    await thaw();
+    this.expectedFinalCommands = 2;
+    if (mode === "redelivered-and-killed") {
+      traffic.addTimelineEntry(pause!.sender, "life", "is killed");
+      pause!.kill();
+    } else pause?.release();
+    await secondRun;
+    for (let tries = 0; !hasEnded && tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
+    if (!isTaken) return requeued ? "not taken" : "locked";
+    return hasEnded ? "ended" : "waited";
+  }
+
+  /** Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying would seem to have skipped the job. */
+  private async retriesLock(): Promise<boolean> {
+    const { traffic, processes } = this.parts;
+    const refused = this.parts.processes
+      .listWorkerNames("second")
+      .flatMap((name) => traffic.findRefusedLock(name) ?? []);
+    if (refused.every((command) => this.refusalsWithoutRetry.has(command))) return false;
+    const { workCount } = traffic;
+    for (let ms = 0; workCount === traffic.workCount && ms < LOCK_RETRY_WAIT_MS; ms += 10) await this.sleep(10);
+    await processes.waitUntilIdle();
+    if (workCount < traffic.workCount) return true;
+    for (const command of refused) this.refusalsWithoutRetry.add(command);
+    return false;
+  }
+
+  async overtake(action: TimedAction): Promise<Answer> {
+    const { testbed } = this;
+    const { traffic, backgroundWindowMs } = this.parts;
+    let answer!: Answer;
+    await testbed.withFaults(async () => {
+      const readAdded = await this.beginAdding();
+      const answering = action.start();
+      await Promise.race([answering, testbed.nextPause()]);
+      const pause = traffic.log.pauses.shift();
+      traffic.endFaults();
+      const isTaken = await this.offerKnown(await readAdded(), action.job!, "first");
+      const jobRun = this.freeWorkers().then(() => testbed.waitForBackgroundWork(action.backgroundMs));
+      await testbed.waitForRival(jobRun, action);
+      pause?.release();
+      [answer] = await Promise.all([answering, jobRun]);
+      // A job that did not find its data may sleep and retry, so wait for it to finish.
+      await this.completion.wait(action.job!, isTaken ? backgroundWindowMs : action.job!.waitedMs + backgroundWindowMs);
+    });
+    return answer;
+  }
+
+  private sleep(ms: number): Promise<void> {
+    return sleep(ms, undefined, { signal: this.parts.signal });
+  }
+}

@@ -1,0 +1,296 @@
+// Starts one instance of the user's service, with a private Redis and PostgreSQL, proxies in front of them, and stubs for external hosts.
+
+import { randomUUID } from "node:crypto";
+import { setMaxListeners } from "node:events";
+import { chmodSync } from "node:fs";
+import type { Socket } from "node:net";
+import { resolveDistFile } from "../../core/folders.ts";
+import { isPackageInstalled } from "../../core/installed.ts";
+import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
+import { freePort } from "../../core/ports.ts";
+import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
+import { unlessAborted } from "../../core/waiting.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
+import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.ts";
+import { MAIN_DATABASE, POSTGRES_PORT } from "../../postgres/address.ts";
+import type { Gateway } from "../../postgres/gateway.ts";
+import { type LoginResolver, Logins } from "../../postgres/logins.ts";
+import { ScenarioExecutor } from "../scenario/player.ts";
+import { RealTimeTestbed } from "./testbed.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import { type RedisServer, startRedisServer } from "../../redis/server.ts";
+import { isTlsHandshake } from "../../traffic/link.ts";
+import { Databases } from "../data/data.ts";
+import type { Database } from "../effect-lists.ts";
+import { makeEnvironment } from "../environment.ts";
+import { type AppPlan, listRoles, roleOf } from "../plan.ts";
+import { StubRouter } from "../providers/stub-router.ts";
+import { type LoadedScenario, toScenarioError } from "../scenario/load.ts";
+import type { Environment } from "../shell.ts";
+import { JobSideEffectLog } from "./job-effects.ts";
+import { SourceLineFinder } from "./places.ts";
+import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
+import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
+import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
+import { TrafficProxy } from "./traffic.ts";
+
+/** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */
+export interface IsolatedEnvironment {
+  plan: AppPlan;
+  environment: Environment;
+  database: Database | undefined;
+  gateway: Gateway | undefined;
+  guard: Pick<ConnectionGuard, "allow" | "check">;
+  stopped: AbortSignal;
+  close(): Promise<void>;
+}
+
+export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fail"> {
+  redis: RedisInstallation;
+  /** An additional port on which Redis is reachable. Defaults to 6379 in a private network. */
+  listen: number | undefined;
+  /** The hard-coded HTTP port of a service that ignores the PORT environment variable. */
+  fixedPort?: number | undefined;
+  backgroundWindowMs: number;
+  redisEnv?: Record<string, string> | undefined;
+  openSurroundings(): Promise<IsolatedEnvironment>;
+  onUnstubbedHost(host: string): void;
+}
+
+/** Intercepts a PostgreSQL connection that the user's tests open. The handler calls `connect` to open the upstream connection to the server. */
+export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteConnection) => ByteConnection;
+
+const DEFAULT_REDIS_PORT = 6_379;
+
+export class Deployment {
+  readonly traffic = new TrafficProxy();
+  readonly places = new SourceLineFinder();
+  readonly ports = new TcpListenerGroup();
+  readonly effects = new JobSideEffectLog();
+  readonly processes: Processes;
+  readonly data: Databases;
+  readonly testbed: RealTimeTestbed;
+  readonly player: ScenarioExecutor;
+  /** The clients and setup state of the other scenarios that reuse this instance of the service, by scenario name. */
+  readonly playersByScenario = new Map<string, ScenarioExecutor>();
+  /** The PostgreSQL databases that the service itself connects to. These are never mistaken for a test database that replaces the main one. */
+  readonly namedDatabases = new Set<string>();
+  /** Aborts when this instance of the service is shut down or has a fatal error. */
+  readonly signal: AbortSignal;
+  readonly options: DeploymentOptions;
+  /** Receives each line that the service prints. */
+  onOutput: ((line: string) => void) | undefined;
+  /** The name of a process that tried to connect to Redis with TLS. */
+  tlsClient: string | undefined;
+  private readonly id = randomUUID();
+  private readonly owners = new ConnectionOwners(this.id);
+  private readonly stop = new AbortController();
+  private readonly surroundings: IsolatedEnvironment;
+  readonly redis: RedisServer;
+  readonly outside: StubRouter;
+  private readonly logins = new Logins();
+  private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
+
+  /** Starts Redis and PostgreSQL. The user's service starts later, in `startService`. */
+  static async open(options: DeploymentOptions, scenario: LoadedScenario): Promise<Deployment> {
+    const { redis, supervisor } = options;
+    const server = await startRedisServer({
+      redis,
+      supervisor,
+      folder: makeSupervisedTempFolder(supervisor),
+      name: "redis",
+      env: options.redisEnv ?? {},
+    });
+    try {
+      return new Deployment(options, scenario, server, await options.openSurroundings());
+    } catch (error) {
+      await server.stop();
+      throw error;
+    }
+  }
+
+  private constructor(
+    options: DeploymentOptions,
+    scenario: LoadedScenario,
+    redis: RedisServer,
+    surroundings: IsolatedEnvironment,
+  ) {
+    const { plan, cwd, backgroundWindowMs, supervisor, onUnstubbedHost } = options;
+    const { traffic, ports, stop, effects } = this;
+    const { signal } = stop;
+    const fail = (error: unknown) => {
+      // The service may have failed because Holdfast blocked a connection to one of the user's real servers. If so, report that instead.
+      surroundings.guard.check();
+      stop.abort(error);
+    };
+    setMaxListeners(0, signal);
+    for (const other of [options.signal, surroundings.stopped]) {
+      if (other.aborted) stop.abort(other.reason);
+      other.addEventListener("abort", () => stop.abort(other.reason), { signal });
+    }
+    this.options = options;
+    this.redis = redis;
+    this.surroundings = surroundings;
+    this.signal = signal;
+    const onLine = (name: string, line: string) => {
+      effects.readLine(this.processes.members.find((member) => member.name === name)!.worker, line);
+      this.onOutput?.(line);
+      options.onLine?.(name, line);
+    };
+    this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
+    this.data = new Databases(redis.admin, surroundings.database);
+    const { processes, data } = this;
+    this.testbed = new RealTimeTestbed({
+      processes,
+      traffic,
+      data,
+      effects,
+      signal,
+      backgroundWindowMs,
+      recoverWithinMs: plan.recoverWithinMs,
+    });
+    this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
+    const folder = makeSupervisedTempFolder(supervisor);
+    chmodSync(folder, 0o755);
+    const commands = listRoles(plan).map(({ command }) => command.join(" "));
+    const isNodeOnly = listUnisolatedPrograms({ commands, cwd }).length === 0;
+    this.outside = new StubRouter({
+      isNodeOnly,
+      usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
+      ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
+      fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
+    });
+  }
+
+  /** Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`. */
+  async startService(variables: Environment = {}): Promise<void> {
+    const { listen = isInPrivateNetwork() ? DEFAULT_REDIS_PORT : 0 } = this.options;
+    const { members } = this.processes;
+    const findMember = (from = 0, to = 0) => {
+      const source = this.owners.findSource({ from, to });
+      return source === TESTS_PROCESS_NAME ? undefined : (members.find(({ name }) => name === source) ?? members[0]);
+    };
+    const findSender = ({ remotePort, localPort }: Socket) => findMember(remotePort, localPort);
+    if (listen > 0) await this.serveRedis(findSender, listen);
+    if (isInPrivateNetwork())
+      await this.surroundings.gateway?.listen(
+        (client, from) => this.toPostgres(findMember(from, POSTGRES_PORT))(client),
+        POSTGRES_PORT,
+      );
+    const findCaller = (socket: Socket) => findSender(socket) ?? members[0]!;
+    await this.outside.start(findCaller);
+    await this.effects.start(this.options.plan, members, this.traffic);
+    await this.processes.start((member) => this.prepare(member, variables));
+    await this.outside.serveKnownPorts(LOOPBACK, findCaller);
+    this.traffic.isStarting = false;
+    // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may send the same ones to handle a request.
+    const { routineKinds } = this.traffic;
+    const groups = this.processes.workers.map(({ group }) => group);
+    for (const kind of routineKinds) if (!groups.includes(kind.split(" ", 1)[0]!)) routineKinds.delete(kind);
+  }
+
+  private async prepare(member: ServiceProcess, variables: Environment) {
+    const { plan, environment } = this.surroundings;
+    const { variables: stubVariables, ...routes } = await this.outside.open(member, { ...environment, ...plan.env });
+    const placesPort = await this.ports.listen((socket) => this.places.add(member.name, socket));
+    const own = {
+      ...variables,
+      ...stubVariables,
+      ...(await this.openServers(member)),
+      PORT: String(this.options.fixedPort ?? (await freePort())),
+    };
+    const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
+    const preload = {
+      [SETTINGS_VARIABLE]: JSON.stringify({ ...routes, placesPort } satisfies PreloadSettings),
+      NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"))}`,
+      // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
+      NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
+    };
+    return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
+  }
+
+  /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */
+  async makeTestEnvironment(variables: Environment = {}, accept = this.acceptFromTests): Promise<Environment> {
+    const { plan, environment } = this.surroundings;
+    this.acceptFromTests = accept;
+    const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
+    const { env } = makeEnvironment(plan, 0, own, environment);
+    // Give the tests their original PORT, since they may rely on its default. The free port was needed only to expand the `{http}` placeholder in other variables.
+    return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
+  }
+
+  /** Opens separate Redis and PostgreSQL ports for one process, so that its commands can be attributed to it. */
+  private async openServers(member: ServiceProcess | undefined): Promise<Environment> {
+    const redisPort = await this.serveRedis(() => member);
+    const effectsUrl = this.effects.findUrl(member?.worker ?? 0);
+    const postgresPort = await this.surroundings.gateway?.listen(this.toPostgres(member));
+    return {
+      REDIS_URL: `redis://${LOOPBACK}:${redisPort}`,
+      REDIS_HOST: LOOPBACK,
+      REDIS_PORT: String(redisPort),
+      ...(postgresPort && { PGPORT: String(postgresPort) }),
+      ...(effectsUrl && { EFFECTS_URL: effectsUrl }),
+      ...sourceEnvironment(this.id, member?.name ?? TESTS_PROCESS_NAME),
+    };
+  }
+
+  private async serveRedis(
+    findSender: (socket: Socket) => ServiceProcess | undefined,
+    wantedPort?: number,
+  ): Promise<number> {
+    const server = this.ports.dial(this.redis.port, this.redis.host);
+    const port = await this.ports.listen((socket) => {
+      const sender = findSender(socket);
+      relay(socket, sender ? this.traffic.intercept(sender, server, {}) : server);
+      // Redis never answers a TLS handshake, so the worker would look busy until its startup timed out.
+      socket.once("data", (first: Buffer) => {
+        if (!sender || this.options.plan.http || !isTlsHandshake(first)) return;
+        this.tlsClient ??= sender.name;
+        socket.destroy(new Error("Redis offers no TLS"));
+      });
+    }, wantedPort);
+    this.surroundings.guard.allow({ host: LOOPBACK, port });
+    return port;
+  }
+
+  private toPostgres(member: ServiceProcess | undefined): ConnectionAcceptor {
+    const connect = (client: ByteConnection, logins: LoginResolver) =>
+      this.surroundings.gateway!.server.acceptWith(logins, client);
+    if (!member) return (client) => this.acceptFromTests((logins) => connect(client, logins));
+    const resolve: LoginResolver["resolve"] = (startup, directory) => {
+      const { user, database } = this.logins.resolve(startup, directory);
+      this.namedDatabases.add(database);
+      return { user, database: database === MAIN_DATABASE ? (this.data.served?.name ?? database) : database };
+    };
+    const server: ConnectionAcceptor = (client) => connect(client, { resolve });
+    return this.traffic.intercept(member, this.testbed.movableSessions?.wrap(server) ?? server, {
+      host: "postgres",
+      isToPostgres: true,
+    });
+  }
+
+  /** Runs `work`, but rejects as soon as the service fails or the run is aborted. */
+  async runUntilAborted<Result>(work: () => Promise<Result>): Promise<Result> {
+    const { signal } = this;
+    signal.throwIfAborted();
+    try {
+      return await unlessAborted(signal, work());
+    } catch (error) {
+      this.surroundings.guard.check();
+      throw signal.reason ?? error;
+    }
+  }
+
+  async close(): Promise<void> {
+    this.stop.abort();
+    await this.processes.close();
+    this.ports.close();
+    this.outside.close();
+    this.data.close();
+    await Promise.all([this.surroundings.close(), this.redis.stop(), this.effects.close()]);
+  }
+}
+
+const TESTS_PROCESS_NAME = "tests";

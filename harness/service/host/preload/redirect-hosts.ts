@@ -1,0 +1,70 @@
+// Redirects Node's sockets to the stubs, because Node's HTTP clients ignore the proxy variables by default.
+
+import dns from "node:dns";
+import { errorMonitor } from "node:events";
+import { appendFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import { hostname } from "node:os";
+import { TLSSocket } from "node:tls";
+import { LOOPBACK_HOST } from "../../../core/host-names.ts";
+import { interceptConnect } from "../../../core/own-servers/intercept-connect.ts";
+import { tryOr } from "../../../core/try-or.ts";
+import { MAIL_PORTS, OWN_STORES, TLS_MAIL_PORTS, UNSEEN_STORES } from "../../providers/known-ports.ts";
+import type { DefaultRedirects, HostRedirect } from "./settings.ts";
+
+type DnsCallback = (error: null, ...results: unknown[]) => void;
+
+const CONNECT_ERROR = /^(ECONNREFUSED|ENETUNREACH|EHOSTUNREACH)$/;
+
+const isOutside = (host: string): boolean => !LOOPBACK_HOST.test(host) && host !== hostname();
+
+/** A local mail server is stubbed too, because it may relay to real recipients. */
+function chooseDefault({ web, mail }: DefaultRedirects, host: string, port: number): HostRedirect | undefined {
+  if ([...MAIL_PORTS, ...TLS_MAIL_PORTS].includes(port)) return mail;
+  return isOutside(host) && !(port in UNSEEN_STORES || port in OWN_STORES) ? web : undefined;
+}
+
+export function redirectHosts(redirects: readonly HostRedirect[], defaults?: DefaultRedirects): void {
+  // Give each stubbed host its own loopback address, so that it is still recognised if a client such as nodemailer resolves the name itself.
+  const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
+  function findAddress(host: string): string | undefined {
+    if (defaults && isOutside(host) && !net.isIP(host) && !hosts.includes(host)) hosts.push(host);
+    const index = hosts.indexOf(host);
+    return index < 0 ? undefined : `127.77.${index >> 7}.${1 + (index & 127)}`;
+  }
+  const answer = (owner: object, name: string, results: (address: string, options: unknown) => unknown[]) => {
+    const apply = (original: () => unknown, self: unknown, args: unknown[]) => {
+      const address = findAddress(String(args[0]));
+      if (!address) return Reflect.apply(original, self, args);
+      process.nextTick(args.at(-1) as DnsCallback, null, ...results(address, args[1]));
+    };
+    Reflect.set(owner, name, new Proxy(Reflect.get(owner, name), { apply }));
+  };
+  answer(dns, "lookup", (address, options) => (Object(options).all ? [[{ address, family: 4 }]] : [address, 4]));
+  for (const owner of [dns, dns.Resolver.prototype]) {
+    answer(owner, "resolve4", (address) => [[address]]);
+    answer(owner, "resolve6", () => [[]]);
+  }
+  syncBuiltinESMExports();
+
+  interceptConnect(net.Socket.prototype, (socket, destination) => {
+    if (destination.path) return undefined;
+    const host =
+      hosts.find((name) => findAddress(name) === destination.host) ?? String(destination.host || "localhost");
+    const port = Number(destination.port);
+    const [redirect = defaults && chooseDefault(defaults, host, port)] = [`${host}:${port}`, host].flatMap((name) =>
+      redirects.filter(({ place }) => place === name),
+    );
+    if (redirect)
+      return { to: { host: "127.0.0.1", port: socket instanceof TLSSocket ? redirect.tlsPort : redirect.plainPort } };
+    if (!defaults) return undefined;
+    socket.once(errorMonitor as never, ({ code = "" }: NodeJS.ErrnoException) => {
+      if (CONNECT_ERROR.test(code)) tryOr(() => appendFileSync(defaults.refusalsFile, `${host}:${port}\n`), undefined);
+    });
+    if (!(port in UNSEEN_STORES)) return undefined;
+    // Without a private network, the user's own store would be reachable, and every repeated job would write to it.
+    const message = `Holdfast blocked the connection to ${host}:${port}, because it cannot restore ${UNSEEN_STORES[port]}.`;
+    return { refuse: () => Object.assign(new Error(message), { code: "ECONNREFUSED" }) };
+  });
+}

@@ -1,0 +1,205 @@
+// Routes the service's outgoing HTTP and SMTP calls to stubs, through HTTP_PROXY and similar variables, and in Node through a preloaded hook.
+
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { Socket } from "node:net";
+import { join } from "node:path";
+import { LOOPBACK_HOST } from "../../core/host-names.ts";
+import { isInPrivateNetwork, STUB_ADDRESS } from "../../core/own-servers/private-network.ts";
+import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
+import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
+import { toRequestListener } from "../../search/stub-listener.ts";
+import { isTlsHandshake } from "../../traffic/link.ts";
+import { LOOPBACK, relay, type TcpListenerGroup } from "../host/ports.ts";
+import type { HostRedirect, PreloadSettings } from "../host/preload/settings.ts";
+import type { SendingProcess, TrafficProxy } from "../host/traffic.ts";
+import type { Environment } from "../shell.ts";
+import { ANY_MAIL_HOST, ANY_WEB_HOST } from "./default-stub.ts";
+import { MAIL_PORTS, TLS_MAIL_PORTS, UNSEEN_STORES, WEB_PORTS } from "./known-ports.ts";
+import { startNameServer } from "./name-server.ts";
+import type { Stubs } from "./stubs.ts";
+
+export interface StubRouterOptions {
+  stubs: Stubs;
+  traffic: TrafficProxy;
+  ports: TcpListenerGroup;
+  /** A world-readable folder for certificate files. */
+  folder: string;
+  /** Whether the SMTP stub must hide AUTH. Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
+  usesNodemailer: boolean;
+  /** Whether all processes are Node, whose preloaded hook reaches the default stubs without a proxy. */
+  isNodeOnly: boolean;
+  /** Called when the service contacts a host that has no stub. */
+  onUnstubbedHost(host: string): void;
+  /** Receives errors thrown by the user's stub code. */
+  fail(error: unknown): void;
+}
+
+const HTTP2_PREFACE_METHOD = "PRI";
+/** The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates. */
+const CERTIFICATE_VARIABLES = [
+  "SSL_CERT_FILE",
+  "REQUESTS_CA_BUNDLE",
+  "CURL_CA_BUNDLE",
+  "AWS_CA_BUNDLE",
+  "NODE_EXTRA_CA_CERTS",
+];
+const PROXY_VARIABLES = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
+const NO_PROXY = "localhost,127.0.0.1,::1";
+
+const readHost = (place: string): string => place.split(":", 1)[0]!;
+
+export class StubRouter {
+  private readonly options: StubRouterOptions;
+  private readonly stubAddresses: string[];
+  private readonly tls: TlsTermination;
+  private readonly stubPorts = new Map<string, number>();
+  private readonly refusalsFile: string;
+  private nameServer: { close(): void } | undefined;
+
+  constructor(options: StubRouterOptions) {
+    this.options = options;
+    this.stubAddresses = Object.keys(options.stubs.services);
+    this.tls = terminateTls(this.stubAddresses.map(readHost), options.stubs.hasDefaults);
+    this.refusalsFile = join(options.folder, "refusals");
+    writeFileSync(this.refusalsFile, "");
+  }
+
+  /** Starts the stubs' servers. @param findSender identifies the process that connected to a shared port */
+  async start(findSender: (socket: Socket) => SendingProcess): Promise<void> {
+    const { ports } = this.options;
+    for (const place of this.stubAddresses) {
+      this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
+      const [host = "", port] = place.split(":");
+      if (LOOPBACK_HOST.test(host) && port)
+        await ports.listen((socket) => this.accept(socket, findSender(socket), place), Number(port));
+    }
+    if (!this.options.stubs.hasDefaults) return;
+    for (const place of [ANY_WEB_HOST, ANY_MAIL_HOST])
+      this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
+    if (!isInPrivateNetwork()) return;
+    this.nameServer = startNameServer();
+    await this.serveKnownPorts(STUB_ADDRESS, findSender);
+  }
+
+  /** Serves the default stubs on their standard ports in a private network, except for ports that the service itself has taken. */
+  async serveKnownPorts(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
+    if (!this.nameServer) return;
+    const serve = (numbers: readonly number[], onSocket: (socket: Socket) => void) =>
+      Promise.allSettled(numbers.map((port) => this.options.ports.listen(onSocket, port, address)));
+    if (address === STUB_ADDRESS)
+      await serve(WEB_PORTS, (socket) => this.accept(socket, findSender(socket), ANY_WEB_HOST));
+    await serve(MAIL_PORTS, (socket) => this.accept(socket, findSender(socket), ANY_MAIL_HOST));
+    await serve(TLS_MAIL_PORTS, (socket) => this.accept(this.decrypt(socket), findSender(socket), ANY_MAIL_HOST));
+    await serve(Object.keys(UNSEEN_STORES).map(Number), (socket) => this.refuse(socket, `:${socket.localPort}`));
+  }
+
+  private refuse(socket: Socket, address: string): void {
+    appendFileSync(this.refusalsFile, `${address}\n`);
+    socket.destroy();
+  }
+
+  /** The `HOST:PORT` of each connection so far that not even a default stub could serve. A part that is not known is empty. */
+  listRefusals(): string[] {
+    return readFileSync(this.refusalsFile, "utf8").split("\n").filter(Boolean);
+  }
+
+  close(): void {
+    this.nameServer?.close();
+    this.nameServer = undefined;
+  }
+
+  private async makeServer(place: string): Promise<(socket: Socket) => void> {
+    const { stubs, fail } = this.options;
+    if (stubs.isMailHost(place)) {
+      const { serveMail } = await import("./mail/entry.ts");
+      const mailbox = stubs.openMailbox(place);
+      // Python's `starttls()` fails unless the server offers it. Nodemailer needs no offer.
+      mailbox.offersStartTls ||= place === ANY_MAIL_HOST && !this.options.usesNodemailer;
+      return serveMail(mailbox, this.tls.certificate, this.options.usesNodemailer);
+    }
+    const http = createServer(toRequestListener((request) => stubs.answer(place, request), fail));
+    return (socket) => http.emit("connection", socket);
+  }
+
+  /** Opens the proxy and redirect ports through which one process reaches the stubs. */
+  async open(sender: SendingProcess, inherited: Environment): Promise<{ variables: Environment } & PreloadSettings> {
+    const { stubs, ports, folder, isNodeOnly } = this.options;
+    const redirects: HostRedirect[] = [];
+    if (this.stubAddresses.length === 0 && !stubs.hasDefaults) return { variables: {}, redirects };
+    const redirect = async (place: string): Promise<HostRedirect> => ({
+      place,
+      plainPort: await ports.listen((socket) => this.accept(socket, sender, place)),
+      tlsPort: await ports.listen((socket) => this.accept(this.decrypt(socket), sender, place)),
+    });
+    for (const place of this.stubAddresses.filter((other) => !LOOPBACK_HOST.test(readHost(other))))
+      redirects.push(await redirect(place));
+    const defaults = stubs.hasDefaults
+      ? { web: await redirect(ANY_WEB_HOST), mail: await redirect(ANY_MAIL_HOST), refusalsFile: this.refusalsFile }
+      : undefined;
+    // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its source line.
+    const proxyUrl =
+      isNodeOnly && this.nameServer
+        ? ""
+        : `http://${LOOPBACK}:${await ports.listen((socket) => this.accept(socket, sender))}`;
+    const mail = redirects.find(({ place }) => stubs.isMailHost(place));
+    const [file, others = ""] = [join(folder, `${sender.name}.pem`), inherited.NODE_EXTRA_CA_CERTS];
+    writeFileSync(file, this.tls.ca + (existsSync(others) ? readFileSync(others, "utf8") : ""));
+    const variables = {
+      ...Object.fromEntries(CERTIFICATE_VARIABLES.map((name) => [name, file])),
+      ...Object.fromEntries(PROXY_VARIABLES.map((name) => [name, proxyUrl])),
+      ...{ NO_PROXY, no_proxy: NO_PROXY },
+      ...(mail && { SMTP_HOST: LOOPBACK, SMTP_PORT: String(mail.plainPort) }),
+    };
+    return { variables, redirects, defaults };
+  }
+
+  private decrypt(socket: Socket): Socket {
+    return this.tls.decrypt(socket).on("error", () => {});
+  }
+
+  /** Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP proxy request */
+  private accept(socket: Socket, sender: SendingProcess, place?: string): void {
+    const { stubs, traffic, ports, onUnstubbedHost } = this.options;
+    const link = (to: string, host = to) =>
+      traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), {
+        host: readHost(host),
+        isToMail: stubs.hasDefaults && stubs.isMailHost(to),
+      });
+    // Relay SMTP immediately, because its client sends nothing until the server has greeted it.
+    if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
+    socket.once("data", (first: Buffer) => {
+      if (isTlsHandshake(first)) {
+        socket.pause().unshift(first);
+        return this.accept(this.decrypt(socket), sender, place);
+      }
+      const [, method, authority = ""] =
+        /^([A-Z]+) (?:https?:\/\/)?([^/ ]*)/.exec(first.toString("latin1", 0, 300)) ?? [];
+      if (place === ANY_WEB_HOST && (method === undefined || method === HTTP2_PREFACE_METHOD))
+        return this.refuse(socket, `${Reflect.get(socket, "servername") || ""}:`);
+      const host = authority || (/\r\nhost: *(\S+)/i.exec(first.toString("latin1"))?.[1] ?? "");
+      const wanted =
+        place !== undefined && place !== ANY_WEB_HOST
+          ? place
+          : [host, `${host}:80`, readHost(host), ANY_WEB_HOST].find((name) => this.stubPorts.has(name));
+      if (wanted === undefined) {
+        onUnstubbedHost(readHost(authority));
+        return void socket.end("HTTP/1.1 502 No stub\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+      }
+      if (method === "CONNECT") {
+        socket.write("HTTP/1.1 200 OK\r\n\r\n");
+        return this.accept(socket, sender, wanted);
+      }
+      const wire = link(wanted, wanted === ANY_WEB_HOST ? host : wanted)(wrapSocketAsByteConnection(socket));
+      pipe(socket, wire);
+      wire.receive(place === undefined ? rewriteProxyRequestToPath(first) : first);
+    });
+  }
+}
+
+/** Rewrites an HTTP proxy request's absolute URL to a path. Adds `Connection: close`, because the client's next request may be for another host. */
+const rewriteProxyRequestToPath = (bytes: Buffer): Buffer =>
+  Buffer.from(
+    bytes.toString("latin1").replace(/^(\S+) https?:\/\/[^/ ]*\/?(.*\r\n)/, "$1 /$2Connection: close\r\n"),
+    "latin1",
+  );

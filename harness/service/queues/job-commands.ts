@@ -1,0 +1,102 @@
+// Separates a job's own commands from its queue library's commands, and finds the job's lock among them.
+import { replaceIdsWithWildcards } from "../../core/words.ts";
+import { findKeys } from "../../redis/commands.ts";
+import type { SeenCommand } from "../../search/strategy.ts";
+import { type DataAccess, toTableId } from "../data/access.ts";
+import type { Catalog, DequeuedJob } from "../data/outcome.ts";
+import { hasRole } from "./queues.ts";
+
+type RedisCommand = Pick<SeenCommand, "words">;
+
+const listKeys = ({ words: [name = "", ...args] = [] }: RedisCommand): string[] => findKeys(name.toUpperCase(), args);
+
+function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
+  return hasRole("owns", key) || keys.some((own) => replaceIdsWithWildcards(own) === replaceIdsWithWildcards(key));
+}
+
+/** Whether a Redis command belongs to the queue library instead of the job's own code: it uses one of the queue's keys, or no key. */
+export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean {
+  if (!command.words) return false;
+  const keys = listKeys(command);
+  return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
+}
+
+export const listNonQueueKeys = (command: RedisCommand, job: DequeuedJob): string[] =>
+  command.words && !isQueueCommand(command, job) ? listKeys(command) : [];
+
+/** The tables that belong to a job's queue. If the queue library has its own schema, that is every table in it. */
+export function listQueueTables({ tables }: DequeuedJob, catalog: Catalog): string[] {
+  const schemas = tables.filter((table) => hasRole("owns", table)).map((table) => `${table.split(".", 1)[0]}.`);
+  const others = Object.keys(catalog.tables).filter((table) => schemas.some((schema) => table.startsWith(schema)));
+  return [...new Set([...tables, ...others])];
+}
+
+/** The queue's tables and columns, as entries of an `ignore` list. */
+export function listQueueFields(job: DequeuedJob, catalog: Catalog): string[] {
+  const { row } = job;
+  return listQueueTables(job, catalog).flatMap((table) =>
+    table === row?.table && row.compared.length > 0 ? row.ignored.map((column) => `${table}.${column}`) : table,
+  );
+}
+
+/** Names the data that a redelivery does not compare, for the report's "Not tested" list. */
+export function describeQueueData({ sources, tables, row }: DequeuedJob): string {
+  const names = [...new Set([...sources, ...tables])].map((name) =>
+    name === row?.table && row.compared.length > 0 ? `${name} except ${row.compared.join(" and ")}` : name,
+  );
+  return `data assumed to belong to the queue (${names.join(", ")})`;
+}
+
+/** Filters the workers' database commands down to those of the job's own code, dropping the queue library's bookkeeping. */
+export function listJobCommands<Command extends SeenCommand & DataAccess>(
+  commands: readonly Command[],
+  job: DequeuedJob,
+  catalog: Catalog,
+): Command[] {
+  const queueTables = listQueueTables(job, catalog).map(toTableId);
+  const steps: Command[] = [];
+  for (const command of commands.filter(({ at }) => job.groups.includes(at.process))) {
+    const { sql, reads, writes, isWrite, at } = command;
+    const subjects = [...reads, ...writes];
+    const isBookkeeping =
+      subjects.length > 0 && subjects.every((subject) => queueTables.includes(subject)) && job.library !== undefined;
+    // A COMMIT belongs to the job's own code, and not to the queue library, only if the preceding statement does.
+    const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
+    const isStep =
+      sql === undefined ? !isQueueCommand(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;
+    if (isStep) steps.push(command);
+  }
+  return steps;
+}
+
+export interface JobLock {
+  name: string;
+  /** The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's length if there is no release. */
+  takenAt: number;
+  releasedAt: number;
+}
+
+const ADVISORY_LOCK = /\bpg_(try_)?advisory_(xact_)?lock/i;
+const ADVISORY_UNLOCK = /\bpg_advisory_unlock/i;
+
+/** Guesses the job's lock: `SET NX`, an advisory lock, or a script on a key named like a lock. The guess never changes a verdict. */
+export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
+  const takesKey = (step: SeenCommand) => {
+    const [name = "", ...args] = step.words ?? [];
+    if (/^(eval|fcall)/i.test(name)) return listKeys(step).some((key) => /lock|mutex|semaphore/i.test(key));
+    return /^setnx$/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
+  };
+  const takenAt = steps.findIndex((step) => takesKey(step) || ADVISORY_LOCK.test(step.sql ?? ""));
+  if (takenAt < 0) return undefined;
+  const [key] = steps[takenAt]!.words ? listKeys(steps[takenAt]!) : [];
+  const releases = (step: SeenCommand) =>
+    key === undefined
+      ? ADVISORY_UNLOCK.test(step.sql ?? "")
+      : /^(del|unlink|eval|fcall)/i.test(step.words?.[0] ?? "") && listKeys(step).includes(key);
+  const releasedAt = steps.findLastIndex((step, index) => index > takenAt && releases(step));
+  return {
+    name: key === undefined ? "its advisory lock" : `its lock (${replaceIdsWithWildcards(key)})`,
+    takenAt,
+    releasedAt: releasedAt < 0 ? steps.length : releasedAt,
+  };
+}

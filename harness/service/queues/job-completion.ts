@@ -1,0 +1,93 @@
+// Detects when a worker has finished a job, telling the job's commands apart from periodic ones such as heartbeats.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { listKeyCopies } from "../../redis/key-copies.ts";
+import type { DequeuedJob } from "../data/outcome.ts";
+import type { ProxiedCommand } from "../host/traffic.ts";
+import { hasJobIn } from "./bull-keys.ts";
+import { hasRole } from "./queues.ts";
+import { isQueueCommand } from "./job-commands.ts";
+import type { QueuedJob } from "./queued-job.ts";
+import type { TestbedDependencies } from "../host/testbed-parts.ts";
+
+/** A job counts as finished after a period without commands. If that never happens, the wait ends after this many such periods. */
+const JOB_TIMEOUT_IN_IDLE_PERIODS = 40;
+/** A worker's command that comes after more than this much idle time may be from a periodic timer, and not from the job. */
+const MIN_BACKGROUND_TIMER_INTERVAL_MS = 300;
+/** How long to keep waiting for a worker that sends no commands, while its queue still shows the job as running. */
+const MAX_SILENCE_OF_RUNNING_JOB_MS = 40_000;
+const POLL_INTERVAL_MS = 10;
+
+export class JobCompletionDetector {
+  private readonly parts: TestbedDependencies;
+
+  constructor(parts: TestbedDependencies) {
+    this.parts = parts;
+  }
+
+  /**
+   * Waits until the workers have been idle for `idleMs` with no open transaction. Resolves with the job's longest idle gap.
+   * @param seemsBusy extends the wait while it returns true
+   */
+  async wait(job: DequeuedJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
+    const { traffic, processes, effects, backgroundWindowMs } = this.parts;
+    const { commands } = traffic.log;
+    const workers = this.parts.processes.listWorkerNames("any");
+    const endMs = traffic.nowMs() + JOB_TIMEOUT_IN_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
+    let [idleForMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
+    const goesOn = async () =>
+      idleForMs < idleMs ||
+      traffic.hasOpenTransaction(workers) ||
+      (idleForMs < MAX_SILENCE_OF_RUNNING_JOB_MS && (await seemsBusy()));
+    while ((await goesOn()) && traffic.nowMs() < endMs) {
+      const wasBusy = idleForMs <= MIN_BACKGROUND_TIMER_INTERVAL_MS || (await seemsBusy());
+      const polledAtMs = traffic.nowMs();
+      await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
+      if (await processes.isIdle()) idleForMs += traffic.nowMs() - polledAtMs;
+      const fresh = commands.slice(seen);
+      if (idleForMs > MIN_BACKGROUND_TIMER_INTERVAL_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
+      if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
+        [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
+      [seen, effectMs] = [seen + fresh.length, effects.lastMs];
+    }
+    return longestMs;
+  }
+
+  /**
+   * Call this when a worker has taken a job. The returned function tells whether the job is still running: the queue lists it as active, or the
+   * worker has not polled again.
+   */
+  trackWorker(job: QueuedJob): () => Promise<boolean> {
+    const { traffic } = this.parts;
+    const { commands } = traffic.log;
+    const workers = this.parts.processes.listWorkerNames("first");
+    const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isBackgroundKind(kind));
+    const sentBefore = commands.length;
+    // Whether the worker has asked for its next job. A worker that uses LISTEN never polls, so it always counts as having asked.
+    const hasAsked = () =>
+      job.isNotified ||
+      workers.some((name) => traffic.isBlocked(name)) ||
+      commands.slice(sentBefore).some(({ sender, kind }) => workers.includes(sender) && claims.includes(kind));
+    return async () => {
+      if (!hasAsked()) return true;
+      const keys = await listKeyCopies(this.parts.data.redis);
+      return hasJobIn(["active"], keys) || [...keys.values()].some(({ key }) => hasRole("running", String(key)));
+    };
+  }
+
+  /** Marks commands that followed an idle period as periodic background traffic, if several workers send them, or they are queue commands other than the job's ack. */
+  private learnTimers(
+    fresh: readonly ProxiedCommand[],
+    earlier: readonly ProxiedCommand[],
+    job: DequeuedJob,
+    wasBusy: boolean,
+  ): void {
+    for (const command of fresh) {
+      const same = earlier.filter(({ kind }) => kind === command.kind);
+      const isFromTimer = isQueueCommand(command, job)
+        ? !wasBusy || same.length > 0
+        : same.some(({ sender }) => sender !== command.sender);
+      if (isFromTimer) this.parts.traffic.routineKinds.add(command.kind);
+    }
+  }
+}

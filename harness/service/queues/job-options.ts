@@ -1,0 +1,34 @@
+// Guesses how the user's own producer would add the jobs of `--bullmq`.
+import { BULLMQ_ATTEMPTS } from "../../contracts/queue.ts";
+import type { Assumption } from "../../verdict/property.ts";
+import type { AppPlan } from "../plan.ts";
+
+/** These attempts outlast the longest default fault. */
+const WITH_RETRIES = { attempts: 50, backoff: 2_000 };
+const ORDINARY_RETRIES = { attempts: BULLMQ_ATTEMPTS, backoff: 1_000 };
+
+/** A fault can make a statement fail, and with BullMQ's default of one attempt, that would lose a job in every program. No fault fails a line or a request. */
+const needsRetries = ({ work, effects }: AppPlan): boolean =>
+  work.from === "bullmq" && work.jobOptions === undefined && effects?.in === "sql";
+
+export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undefined {
+  if (plan.work.from !== "bullmq") return undefined;
+  if (plan.workerFaults) return plan.work.jobOptions ?? ORDINARY_RETRIES;
+  return needsRetries(plan) ? WITH_RETRIES : plan.work.jobOptions;
+}
+
+export function describeRetries(plan: AppPlan): Assumption | undefined {
+  if (plan.workerFaults && plan.work.from === "bullmq" && !plan.work.jobOptions) {
+    const message = `Your producer gives jobs ${BULLMQ_ATTEMPTS} attempts. With BullMQ's default of one, any error loses the job.`;
+    return { name: "job-options", message, override: "--job-options" };
+  }
+  if (!needsRetries(plan)) return undefined;
+  const message = `Holdfast assumed that your producer enables retries, and added the jobs with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
+  return { name: "job-options", message, override: "--job-options" };
+}
+
+/** Explains a job without an effect: many workers dispatch on a job's name, and ignore names that they do not know. */
+export const adviseOnJobName = ({ work }: AppPlan): string =>
+  work.from === "bullmq"
+    ? ` The job was named "${work.jobName ?? work.queue}". If the worker expects another name or other data, set --job-name or --data.`
+    : "";
