@@ -1,8 +1,8 @@
 // Sends the requests of one test case to the service, and records the responses and resulting data. The code in `judge/` checks them.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../service/data/outcome.ts";
+import type { ScenarioExecutor } from "../service/scenario/player.ts";
 import type { JobDelivery, TestRunSettings, TimedAction } from "../service/scenario/testbed.ts";
 import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../service/scenario/trial.ts";
-import type { ScenarioExecutor } from "../service/scenario/player.ts";
 
 const CLIENT_RETRY_DELAYS_MS = [1_000, 10_000];
 

@@ -73,11 +73,7 @@ const planted = [
   ["history-and-redis-know-no-faults", "harness/redis/bad.ts", 'export { pause } from "../faults/pause.ts";\n'],
   ["no-subject-imports-another", "harness/races/bad-jobs.ts", 'export { run } from "../jobs/run.ts";\n'],
   ["shared-parts-know-no-subject", "harness/service/bad.ts", 'export { bed } from "../races/real/bed.ts";\n'],
-  [
-    "real-runs-know-no-simulation",
-    "harness/races/real/bad.ts",
-    'export { now } from "../../simulation/clock.ts";\n',
-  ],
+  ["real-runs-know-no-simulation", "harness/races/real/bad.ts", 'export { now } from "../../simulation/clock.ts";\n'],
   ["servers-know-no-search", "harness/redis/bad-program.ts", 'export { plan } from "../service/plan.ts";\n'],
   ["servers-know-no-search", "harness/traffic/bad.ts", 'export { pool } from "../search/pool.ts";\n'],
   ["searches-know-no-program", "harness/search/bad.ts", 'export { plan } from "../service/plan.ts";\n'],

@@ -3,13 +3,13 @@
 import { isReadOnly } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
+import { findLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
 import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { RunVerdict } from "../judge/judge.ts";
-import { findLock } from "../../service/queues/job-commands.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 

@@ -1,12 +1,13 @@
 // Generates the test cases for a background job: it is delivered twice, or it runs before the request that enqueued it has finished.
+
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { ANY_KEY, analyzeDataAccess, shareAnyResource, toKeyId, toTableId } from "../../service/data/access.ts";
+import { listQueueTables, mayAcquireRedisLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, PAUSE } from "../../service/scenario/trial.ts";
-import { listQueueTables } from "../../service/queues/job-commands.ts";
 import type { Command, Profiler } from "./profiler.ts";
 import type { Run } from "./runner.ts";
-import { canPauseBeforeCommit, makeTask, mayAcquireRedisLock, type SearchTask, sampleRepeats } from "./schedules.ts";
+import { canPauseBeforeCommit, makeTask, type SearchTask, sampleRepeats } from "./schedules.ts";
 
 const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault[] => [
   { name: PAUSE, at, ms: 0, ...how },

@@ -3,8 +3,8 @@
 import type { SeenCommand } from "../../search/strategy.ts";
 import { analyzeDataAccess, LOCKING_READ, shareAnyResource, toTableId } from "../../service/data/access.ts";
 import { type Catalog, NO_CATALOG } from "../../service/data/outcome.ts";
-import { PAUSE, type ScenarioOutline } from "../../service/scenario/trial.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
+import { PAUSE, type ScenarioOutline } from "../../service/scenario/trial.ts";
 import type { SearchTask } from "./schedules.ts";
 
 /** The writes to a table or key that the same request has read before, unless a lock, a serializable transaction or a unique index protects them. */

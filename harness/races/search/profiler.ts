@@ -20,6 +20,7 @@ import {
   type Outcome,
   type Row,
 } from "../../service/data/outcome.ts";
+import { listJobCommands, listQueueFields } from "../../service/queues/job-commands.ts";
 import { type ActionTiming, DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../../service/scenario/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../../service/scenario/trial.ts";
 import { findDifferences, type RowDiff } from "../judge/compare.ts";
@@ -29,7 +30,6 @@ import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
 import type { SequentialRequestOrder } from "../judge/orders.ts";
 import { findTimeDifferences, formatDuration } from "../judge/times.ts";
-import { listJobCommands, listQueueFields } from "../../service/queues/job-commands.ts";
 import type { Run, ScenarioRunner, ScheduleRunOptions } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {

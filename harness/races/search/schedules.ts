@@ -1,4 +1,5 @@
 // Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a fault. Likely bugs come first.
+
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { groupBy } from "../../core/collections.ts";
@@ -10,6 +11,7 @@ import {
   shareAnyResource,
   writesRows,
 } from "../../service/data/access.ts";
+import { mayAcquireRedisLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { FAULTS } from "./faults.ts";
 import type { ActionProfile, Command, Profiler } from "./profiler.ts";
@@ -134,9 +136,6 @@ function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: Acti
     return { ...task, faults: [before, { ...before, at: { ...at, nth }, isInside: true }] };
   });
 }
-
-export const mayAcquireRedisLock = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
-  /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
 
 /** Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that no lock's TTL runs out. */
 function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {

@@ -6,12 +6,12 @@ import { beginJournal, LARGE_TABLE_ROWS } from "../../postgres/journal.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { type Stubs, suggestStub } from "../../service/providers/stubs.ts";
 import { loadScenarios, summarizeScenarios } from "../../service/scenario/load.ts";
+import { ScenarioExecutor } from "../../service/scenario/player.ts";
 import { DEFAULT_RUN_SETTINGS } from "../../service/scenario/testbed.ts";
 import { parseTrial } from "../../service/scenario/trial.ts";
 import { type AppPlace, loadBuiltFile } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
 import { playTrial } from "../play.ts";
-import { ScenarioExecutor } from "../../service/scenario/player.ts";
 import type { SimulatedRunSettings } from "./runner.ts";
 import { VirtualTestbed } from "./testbed.ts";
 

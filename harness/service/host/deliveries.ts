@@ -3,14 +3,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../clock.ts";
 import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
-import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
-import { queueWith } from "../queues/queues.ts";
-import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
-import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
 import { QueuedJob, takeSnapshot } from "../queues/queued-job.ts";
+import { queueWith } from "../queues/queues.ts";
+import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
+import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
+import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
 const DEQUEUE_TIMEOUT_MS = 15_000;

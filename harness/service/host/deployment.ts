@@ -17,8 +17,6 @@ import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.t
 import { MAIN_DATABASE, POSTGRES_PORT } from "../../postgres/address.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
-import { ScenarioExecutor } from "../scenario/player.ts";
-import { RealTimeTestbed } from "./testbed.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
@@ -28,12 +26,14 @@ import { makeEnvironment } from "../environment.ts";
 import { type AppPlan, listRoles, roleOf } from "../plan.ts";
 import { StubRouter } from "../providers/stub-router.ts";
 import { type LoadedScenario, toScenarioError } from "../scenario/load.ts";
+import { ScenarioExecutor } from "../scenario/player.ts";
 import type { Environment } from "../shell.ts";
 import { JobSideEffectLog } from "./job-effects.ts";
 import { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
+import { RealTimeTestbed } from "./testbed.ts";
 import { TrafficProxy } from "./traffic.ts";
 
 /** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */

@@ -4,6 +4,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
+import { formatDurationMs } from "../../core/config/units.ts";
 import { TIMEOUT_MESSAGE_PATTERN, UsageError } from "../../core/errors.ts";
 import { listListeningPorts } from "../../core/open-files.ts";
 import {
@@ -14,7 +15,6 @@ import {
 } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identifyProcess } from "../../core/supervisor/process-identity.ts";
-import { formatDuration } from "../../races/judge/times.ts";
 import { measureSlowdown } from "../clock.ts";
 import { connectTo } from "../http.ts";
 import type { MovedClock } from "../moved-clock.ts";
@@ -201,7 +201,7 @@ export class Processes {
         );
       if (performance.now() > endMs)
         throw new UsageError(
-          `${member.name} did not listen on the port given in PORT within ${formatDuration(limitMs)}. ` +
+          `${member.name} did not listen on the port given in PORT within ${formatDurationMs(limitMs)}. ` +
             `If it needs more time, raise --start-within. If it reads another variable, add --env 'NAME={http}'.${quote()}`,
           { code: "NEVER_CONNECTED" },
         );

@@ -2,15 +2,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { MovableSessions } from "../../postgres/movable-sessions.ts";
 import type { Checkpoint, UnrestoredData } from "../data/data.ts";
 import type { Answer, Catalog, DequeuedJob, Tables } from "../data/outcome.ts";
-import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
+import { isQueueCommand, mayAcquireRedisLock } from "../queues/job-commands.ts";
 import { hasRole } from "../queues/queues.ts";
 import type { SendRequest } from "../scenario/client.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TimedAction } from "../scenario/testbed.ts";
 import { LONG_PAUSE } from "../scenario/trial.ts";
-import { isQueueCommand } from "../queues/job-commands.ts";
-import { mayAcquireRedisLock } from "../../races/search/schedules.ts";
 import { JobDeliveryController } from "./deliveries.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
+import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
 const IDLE_OBSERVATION_MS = 1_100;
 /** If a request makes no progress for this much longer than it usually takes, it is assumed to be waiting for a lock in memory or in Redis. */

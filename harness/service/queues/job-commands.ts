@@ -69,6 +69,9 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
   return steps;
 }
 
+export const mayAcquireRedisLock = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
+  /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
+
 export interface JobLock {
   name: string;
   /** The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's length if there is no release. */

@@ -3,12 +3,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import type { DequeuedJob } from "../data/outcome.ts";
+import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
 import { hasJobIn } from "./bull-keys.ts";
-import { hasRole } from "./queues.ts";
 import { isQueueCommand } from "./job-commands.ts";
 import type { QueuedJob } from "./queued-job.ts";
-import type { TestbedDependencies } from "../host/testbed-parts.ts";
+import { hasRole } from "./queues.ts";
 
 /** A job counts as finished after a period without commands. If that never happens, the wait ends after this many such periods. */
 const JOB_TIMEOUT_IN_IDLE_PERIODS = 40;

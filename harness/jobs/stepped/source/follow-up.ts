@@ -1,10 +1,10 @@
 // Captures a job that another job or an outbox adds to a Bull queue, so that it can be redelivered too. Redelivering only its origin proves
 // little, because the queue drops a second job with the same id.
 import { setTimeout as sleep } from "node:timers/promises";
-import { QueuedJob, takeSnapshot } from "../../../service/queues/queued-job.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { hasJobIn, listBullQueues, OPEN_STATES, READY_STATES } from "../../../service/queues/bull-keys.ts";
+import { QueuedJob, takeSnapshot } from "../../../service/queues/queued-job.ts";
 import { UntestableJob } from "./first-run.ts";
 
 const STEP_INTERVAL_MS = 5;

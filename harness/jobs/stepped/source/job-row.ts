@@ -1,12 +1,12 @@
 // Separates the queue's columns from the job's own data in a table that holds both, such as `orders` with a status column.
 import { isDeepStrictEqual } from "node:util";
 import { isTimestampWithin } from "../../../races/judge/noise.ts";
-import type { QueuedJob } from "../../../service/queues/queued-job.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import type { Checkpoint } from "../../../service/data/data.ts";
 import type { RowVersion } from "../../../service/data/journaled-database.ts";
 import type { DequeuedJob, JobRowColumns, Row } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
+import type { QueuedJob } from "../../../service/queues/queued-job.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 
 /** The job's first run, which has just ended. */

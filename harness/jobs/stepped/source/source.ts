@@ -3,18 +3,23 @@
 import type { Redis } from "ioredis";
 import type { UsageError } from "../../../core/errors.ts";
 import { importTypeScript } from "../../../core/load-module.ts";
-import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { ActionSource } from "../../../races/real/runner.ts";
-import { describeQueueData, isQueueCommand, listNonQueueKeys, listQueueFields } from "../../../service/queues/job-commands.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import { toKeyId } from "../../../service/data/access.ts";
 import type { Checkpoint } from "../../../service/data/data.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
+import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import type { AppPlan } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/stubs.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
+import {
+  describeQueueData,
+  isQueueCommand,
+  listNonQueueKeys,
+  listQueueFields,
+} from "../../../service/queues/job-commands.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
