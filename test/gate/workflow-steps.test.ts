@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -23,7 +23,8 @@ const STUB = `npx() {
 `;
 const COMMIT = "git add -A && git -c user.name=t -c user.email=t@example.com commit -qm Change";
 const PROJECT = `git init -q; mkdir -p app base/app; cd app
-echo 'import { redis } from "./my client.js"' > lock.mjs
+echo 'import { redis } from "./my client.js"; import "./bare.js"; await import("./lazy.js")' > lock.mjs
+echo 'await import(process.env.DRIVER)' > computed.mjs; touch bare.js lazy.js
 echo 'export { redis } from "../settings.js"' > 'my client.js'
 touch ../settings.js server.js lock.py built.js; echo built.js > .gitignore; ${COMMIT}`;
 
@@ -31,6 +32,10 @@ test.each([
   ['./lock.mjs(call="run(name)")', "app/lock.mjs", 0, true],
   ["./lock.mjs", "app/my client.js", 1, true],
   ["./lock.mjs", "settings.js", 2, true],
+  ["./lock.mjs", "app/bare.js", 0, true],
+  ["./lock.mjs", "app/lazy.js", 0, true],
+  ["./lock.mjs", "app/release.lua", 0, true],
+  ["./computed.mjs", "app/server.js", 0, true],
   ["./lock.mjs", "package-lock.json", 0, true],
   ["./lock.mjs", "app/server.js", 0, false],
   ["./lock.mjs", "README.md", 0, false],
@@ -87,4 +92,49 @@ test("harness init --ci says that speed is not compared until the lock has also 
   const withBoth = await init();
   expect(withBoth).toContain("tests the lock and the lock under faults");
   expect(withBoth).not.toContain("cannot detect a slower lock");
+});
+
+/** Stores the plan of `harness app` with these arguments as the latest run, and runs `init --ci`. */
+async function initAfterApp(args, beforeInit = (_cwd) => {}) {
+  const cwd = folderForTest();
+  for (const file of ["worker.mjs", "shop.scenario.mjs"]) writeFileSync(join(cwd, file), "");
+  mkdirSync(join(cwd, "harness-results/latest"), { recursive: true });
+  const { stdout: plan } = await startHarness(["app", "--dry-run", ...args.split(" ")], cwd);
+  writeFileSync(join(cwd, "harness-results/latest/plan.json"), plan);
+  beforeInit(cwd);
+  const file = join(cwd, ".github/workflows/holdfast.yml");
+  const { stdout, stderr, exitCode } = await startHarness(["init", "--ci"], cwd);
+  return { stdout, stderr, exitCode, jobs: existsSync(file) ? parse(readFileSync(file, "utf8")).jobs : undefined };
+}
+
+const listAppCommands = ({ steps }) => steps.flatMap(({ run }) => run?.match(/(?<=harness )app .*/) ?? []);
+
+test.each([
+  ["--bullmq q -- node worker.mjs", ["real"]],
+  ["--bullmq q --only-faults worker-kill -- node worker.mjs", ["real"], /only the nightly job injects all/],
+  ["--effect (.+) -- node worker.mjs", ["real", "virtual"]],
+  ["--virtual --effect (.+) -- node worker.mjs", ["virtual", "real"]],
+  ["--effect (.+) -- python3 worker.py", ["real"], /nightly job omits.*starts python3/],
+  ["--scenario shop.scenario.mjs -- node worker.mjs", ["real"]],
+  ["--virtual --scenario shop.scenario.mjs -- node worker.mjs", ["virtual"]],
+])("the gate repeats app %s", async (args, nightly, note = /did not finish/) => {
+  const { jobs, stdout } = await initAfterApp(args);
+  const [gate] = listAppCommands(jobs.gate);
+  expect(gate.replace(/ --seed 1| --reporter \S+|'/g, "")).toBe(`app ${args}`);
+  expect(listAppCommands(jobs.nightly).map((line) => (/--virtual/.test(line) ? "virtual" : "real"))).toEqual(nightly);
+  expect(JSON.stringify(jobs.gate).includes("apparmor")).toBe(nightly.includes("real"));
+  expect(stdout).toMatch(note);
+});
+
+test("init --ci writes nothing if the gate cannot start", async () => {
+  const args = "--virtual --scenario shop.scenario.mjs -- node worker.mjs";
+  const { exitCode, stderr, jobs } = await initAfterApp(args, (cwd) => rmSync(join(cwd, "shop.scenario.mjs")));
+  expect([exitCode, jobs]).toEqual([64, undefined]);
+  expect(stderr).toMatch(/No workflow was written.*shop\.scenario\.mjs/s);
+});
+
+test("init --ci warns that the copied run failed", async () => {
+  const cwd = folderForTest();
+  await startHarness(["converge", "--crdt", "row-lww", "--schedules", "200", "--seed", "7", "--threads", "1"], cwd);
+  expect((await startHarness(["init", "--ci"], cwd)).stdout).toContain("the copied run of the replicas FAILED");
 });

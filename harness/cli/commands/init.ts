@@ -119,8 +119,10 @@ async function makeFileOfService(cwd: string, folder: string): Promise<Template>
 
 /** GitHub reads workflows only at the top of a repository. So the file goes there, unless the user names a folder. */
 async function makeFileForCi(cwd: string, isFolderGiven: boolean): Promise<Template> {
-  const subjects = await (await import("../init/subjects.ts")).findSubjects(cwd);
-  if (subjects.length === 0) throw noRun("harness app, lock, explore --lock or converge", cwd);
+  const found = await (await import("../init/subjects.ts")).findSubjects(cwd);
+  if (found.length === 0) throw noRun("harness app, lock, explore --lock or converge", cwd);
+  const { checkCommands } = await import("../init/check-commands.ts");
+  const subjects = await Promise.all(found.map((subject) => checkCommands(subject, cwd)));
   const project = (await import("../init/project.ts")).readProject(cwd);
   const file = (await import("../init/workflow.ts")).makeWorkflow(subjects, project);
   return isFolderGiven

@@ -3,17 +3,17 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
-import { type AppRunMode, chooseAppRunMode, toggleVirtualTimeMode } from "../../commands/app/modes.ts";
-import { listUnsupportedRunReasons } from "../../commands/app/obstacles.ts";
+
+import { chooseAppRunMode } from "../../commands/app/modes.ts";
+import { appOptionTable } from "../../commands/app/request.ts";
+
 import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-options.ts";
-import { SERVICE_OPTIONS } from "../../commands/app/virtual/read-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { findNewestRun } from "../../commands/stored-run.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
-import { appOptions } from "../../jobs/options.ts";
 import { realRunOnlyOptions } from "../../lock/options.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
@@ -28,6 +28,8 @@ export interface Subject {
   id: string;
   /** `the lock` */
   name: string;
+  /** How the copied run ended. */
+  status: Result["status"];
   /** The command for each pull request, with a fixed seed. */
   gate: string;
   /** The command whose reports are compared between base and head. Absent: that of the gate. */
@@ -41,7 +43,7 @@ export interface Subject {
   languages?: BridgedLanguage["name"][];
   needsPrivateNetwork?: boolean;
   /** What the user should know about it. */
-  note?: string | undefined;
+  notes?: string[];
 }
 
 const NAMES = { lock: "the lock", explore: "the lock under faults", converge: "the replicas" } as const;
@@ -65,7 +67,7 @@ export async function findSubjects(cwd: string): Promise<Subject[]> {
   );
   const subjects = (app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd));
   const search = subjects.find(({ id }) => id === "explore");
-  if (search && !subjects.some(({ id }) => id === "lock")) search.note = SPEED_NOT_COMPARED;
+  if (search && !subjects.some(({ id }) => id === "lock")) search.notes = [SPEED_NOT_COMPARED];
   return [...(app ? [app] : []), ...subjects];
 }
 
@@ -99,6 +101,7 @@ function describeRun(
   const subject = {
     id,
     name,
+    status: result.status,
     gate: words.join(" "),
     nightly,
     program: "",
@@ -116,7 +119,7 @@ function describeRun(
   if (hasSteadyLoad(result)) return subject;
   const why = obstacle ? `${obstacle} cannot be simulated.` : "The lock has not run in virtual time.";
   const note = `${why} The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
-  return { ...subject, note };
+  return { ...subject, notes: [note] };
 }
 
 /** Only a completed search shows that a user's lock works in virtual time. */
@@ -125,11 +128,10 @@ const wasSimulated = ({ arms }: LockPlan, { explored = [] }: LockResult): boolea
     ({ name, role, lock }) => role === "control" || isBuiltInWorkload(lock) || explored.some(({ arm }) => arm === name),
   );
 
-/** The options that the workflow repeats. The others name things of this machine, or say how long one run is. */
-const REPEATED = [
-  ...SERVICE_OPTIONS,
-  ...(["effectCommand", "postgres", "topology", "sentinelName", "network", "skipFaults"] as const),
-];
+/** The options of `harness app` that the workflow does not copy. They name things of this machine, or size one run. */
+const NOT_COPIED = ["seed", "time", "schedules", "cores", "shard", "redis", "listen", "redisBin", "showOutput", "bail"];
+/** The options that narrow a run to some faults. The nightly job omits them, so that it injects the others, too. */
+const NARROWING = ["faults", "onlyFaults", "duration"];
 
 /** The latest run of `harness app`. Undefined: there is none, or its plan is too old to have the options. */
 async function describeService(cwd: string): Promise<Subject | undefined> {
@@ -137,38 +139,43 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
   const plan = path === undefined ? undefined : readAppPlan(path);
   if (!plan?.given) return undefined;
   const { options, command } = plan.given;
-  const flags = REPEATED.flatMap((key) =>
-    (options[key] ?? []).flatMap((text) =>
-      appOptions[key].boolean ? `--${text === "false" ? "no-" : ""}${flagName(key)}` : [`--${flagName(key)}`, text],
-    ),
-  );
-  const app = ({ isVirtual }: AppRunMode, ...more: (string | false)[]) =>
-    ["app", isVirtual && "--virtual", ...more, shellCommand(flags)].filter(Boolean).join(" ");
+  const quote = (words: readonly string[]) => shellCommand(words.map((word) => word.replaceAll(`${cwd}/`, "./")));
+  const app = (isVirtual: boolean, omitted: readonly string[], ...more: string[]) => {
+    const flags = Object.entries(appOptionTable)
+      .filter(([key]) => key !== "virtual" && !NOT_COPIED.includes(key) && !omitted.includes(key))
+      .flatMap(([key, option]) =>
+        (options[key] ?? []).flatMap((text) =>
+          option.boolean ? `--${text === "false" ? "no-" : ""}${flagName(key)}` : [`--${flagName(key)}`, text],
+        ),
+      );
+    return ["app", isVirtual && "--virtual", ...more, quote(flags)].filter(Boolean).join(" ");
+  };
+  const makeNightlyStep = (isVirtual: boolean, isSearch: boolean) => ({
+    name: isSearch ? "A long search with a new seed" : "The service on real processes, with a new seed",
+    command: app(isVirtual, NARROWING, ...(isSearch ? ["--time 20m"] : [])),
+  });
 
-  const ran = chooseAppRunMode(options);
-  const twin = toggleVirtualTimeMode(ran);
-  const given = Object.fromEntries(REPEATED.map((key) => [key, options[key]]));
-  // Jobs run in both modes if they can. Actions stay in theirs: a service that ran on real processes may use what no simulation has.
-  const [obstacle] = ran.work === "jobs" ? await listUnsupportedRunReasons(twin, { given, plan, cwd }) : [];
-  const modes = ran.work === "jobs" && !obstacle ? [ran, twin] : [ran];
-  const gate = modes.find(({ isVirtual }) => isVirtual) ?? ran;
-  const search = modes.find(({ runner }) => runner !== "trials");
-  const trials = modes.find(({ runner }) => runner === "trials");
-
-  // On real processes, each fault costs real time. So a gate without faults stays so, and the night has them.
-  const hasNoFaults = !gate.isVirtual && options.faults?.join() === "none";
-  const schedules = gate.work === "actions" || options.onlyFaults ? undefined : sizeGate(dirname(path!));
+  const { isVirtual, work } = chooseAppRunMode(options);
+  // Jobs whose effects the user has described can run in both kinds of time. Other tests may use what no simulation has.
+  const hasTwin = work === "jobs" && (plan.effects !== undefined || plan.http);
+  const result = existsSync(join(dirname(path!), RESULT_FILE)) ? readResult(dirname(path!)) : undefined;
+  const schedules = isVirtual && work === "jobs" && !options.onlyFaults ? sizeGate(result) : undefined;
+  const narrowing = ["faults", "onlyFaults"].filter((key) => options[key] !== undefined);
   return {
     id: "app",
-    needsPrivateNetwork: modes.some(({ defaults }) => (options.network?.[0] ?? defaults.network) === "private"),
-    name: gate.isVirtual ? "the service in virtual time" : "the service",
-    gate: app(gate, hasNoFaults && "--faults none", "--seed 1", schedules !== undefined && `--schedules ${schedules}`),
+    name: isVirtual ? "the service in virtual time" : "the service",
+    status: result?.status ?? "interrupted",
+    needsPrivateNetwork: !isVirtual || hasTwin,
+    gate: app(isVirtual, [], "--seed 1", ...(schedules === undefined ? [] : [`--schedules ${schedules}`])),
     nightly: [
-      ...(search ? [{ name: "A long search with a new seed", command: app(search, "--time 20m") }] : []),
-      ...(trials ? [{ name: "The service on a real Redis", command: app(trials) }] : []),
+      makeNightlyStep(isVirtual, isVirtual || work === "actions"),
+      ...(hasTwin ? [makeNightlyStep(!isVirtual, !isVirtual)] : []),
     ],
-    program: command.length > 0 ? `-- ${shellCommand(command)}` : "",
-    note: obstacle && `The workflow does not test ${twin.name}. ${obstacle.problem}`,
+    program: command.length > 0 ? `-- ${quote(command)}` : "",
+    notes: narrowing.map(
+      (key) =>
+        `The copied run had --${flagName(key)} ${options[key]!.join(",")}, so only the nightly job injects all default faults.`,
+    ),
   };
 }
 
@@ -178,8 +185,7 @@ const LEAST_SCHEDULES = 400;
  * Twice each fault at each kind of command, so that restarts, bursts and new commands have room.
  * Undefined: the run does not tell. Without a count, a search makes its whole first pass, or is UNKNOWN.
  */
-function sizeGate(folder: string): number | undefined {
-  const result = existsSync(join(folder, RESULT_FILE)) ? readResult(folder) : undefined;
+function sizeGate(result: Result | undefined): number | undefined {
   if (result?.kind !== "simulation" || !result.covered) return undefined;
   const { variants, kinds } = result.covered;
   return Math.max(LEAST_SCHEDULES, 100 * Math.ceil((2 * variants * kinds) / 100));

@@ -65,10 +65,22 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
-      ...[...subjects, ...setups].flatMap(({ note }) => note ?? []),
+      ...subjects.flatMap((subject) => [...warnOfOutcome(subject), ...(subject.notes ?? [])]),
+      ...setups.map(({ note }) => note),
       ...project.missingPackages.map(describeMissingPackage),
     ],
   };
+}
+
+const OUTCOME_WARNINGS: Readonly<Partial<Record<Subject["status"], string>>> = {
+  failed: "FAILED, so the gate will fail, too. Fix the defects, or accept them with harness accept",
+  unknown: "was UNKNOWN, which fails the gate with exit code 2. Follow that run's advice first",
+  interrupted: "did not finish, so the gate's verdict is not known. Run the test to its end first",
+};
+
+function warnOfOutcome({ name, status }: Subject): string[] {
+  const warning = OUTCOME_WARNINGS[status];
+  return warning === undefined ? [] : [`Warning: the copied run of ${name} ${warning}.`];
 }
 
 function describeMissingPackage({ name, path, reason }: MissingPackage): string {

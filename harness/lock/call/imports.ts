@@ -70,6 +70,10 @@ export const readImports = (source: string): { local: string; specifier: string 
     readClause(clause).map(([local]) => ({ local, specifier })),
   );
 
+/** Every module that a source text names, even in an import that binds no name or in a dynamic import. */
+export const listSpecifiers = (source: string): string[] =>
+  [...source.matchAll(/\b(?:from|import|(?:import|require)\s*\()\s*["']([^"'\n]+)["']/g)].map(([, name]) => name!);
+
 interface ScannedImports {
   byName: ReadonlyMap<string, ImportBinding>;
   /** Every import, including those that another import or export of the same name hides in `byName`. */

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { command as appCommand } from "../../../../../harness/cli/commands/app.ts";
 import { formatHelp } from "../../../../../harness/cli/help.ts";
-import { findSubjects } from "../../../../../harness/cli/init/subjects.ts";
 import { validateAppOptions } from "../../../../../harness/commands/app/check.ts";
 import { APP_RUN_MODES } from "../../../../../harness/commands/app/modes.ts";
 import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
@@ -240,29 +239,6 @@ test("an older plan without --effect-http replays with {effects} as an empty str
   const path = await storePlan({ effect }, node, (plan) => ({ ...plan, given }));
   const { planText } = await prepareAppReplay(path, resolveOptions(commonOptions, []), context);
   expect(JSON.parse(planText())).toMatchObject({ env: { MAIL: "/send" }, command: [...node, "--to="] });
-});
-
-test.each([
-  [{ effect }, node, ["virtual", "virtual", "real"]],
-  [{ effect, virtual }, node, ["virtual", "virtual", "real"]],
-  [{ effect }, python, ["real", "real"], "starts python3"],
-  [{ effectCommand: "cat rows" }, node, ["real", "real"], "--effect-command"],
-  [{ effect, virtual, due: "5s" }, node, ["virtual", "virtual", "real"]],
-  [{ scenario }, node, ["real", "real"]],
-  [{ scenario, virtual: "false" }, node, ["real", "real"]],
-  [{ scenario, virtual }, node, ["virtual", "virtual"]],
-])("init --ci after %j %j generates only valid commands", async (options, command, expected, why) => {
-  await storePlan(options, command);
-  const [{ gate, nightly, note, needsPrivateNetwork }] = await findSubjects(cwd);
-  const lines = [gate, ...nightly.map((step) => step.command)];
-  expect(lines.map((line) => (line.includes("--virtual") ? "virtual" : "real"))).toEqual(expected);
-  expect(note ?? "").toMatch(why ?? /^$/);
-  expect(needsPrivateNetwork).toBe("scenario" in options && expected[0] === "real");
-  for (const line of lines) {
-    const flags = [...line.matchAll(/(--[\w-]+)(?: '([^']*)'| ([^-\s]\S*))?/g)];
-    const written = flags.map(([, flag, quoted, plain]) => [keyOf(flag), quoted ?? plain ?? "true"]);
-    expect(await findRefusal(Object.fromEntries(written), command), line).toBe("");
-  }
 });
 
 test.each([
