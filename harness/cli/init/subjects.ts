@@ -157,7 +157,7 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
 
   const { isVirtual, work } = chooseAppRunMode(options);
   // Jobs whose effects the user has described can run in both kinds of time. Other tests may use what no simulation has.
-  const hasTwin = work === "jobs" && (plan.effects !== undefined || plan.http);
+  const hasTwin = work === "jobs" && (plan.effects !== undefined || plan.http === true);
   const result = existsSync(join(dirname(path!), RESULT_FILE)) ? readResult(dirname(path!)) : undefined;
   const schedules = isVirtual && work === "jobs" && !options.onlyFaults ? sizeGate(result) : undefined;
   const narrowing = ["faults", "onlyFaults"].filter((key) => options[key] !== undefined);
