@@ -2,10 +2,18 @@ import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, expect, test } from "vitest";
-import { CRASH_STEPS, commandOf, LOCK_BENCHMARKS, REDELIVERY, thisPackage, unpackThoseWith } from "./package.ts";
+import {
+  CRASH_STEPS,
+  commandOf,
+  LOCK_BENCHMARKS,
+  REDELIVERY,
+  thisPackage,
+  unpackThoseWith,
+  WORKER_TEST,
+} from "./package.ts";
 
-const projects = await Promise.all([REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS].map(unpackThoseWith));
-const [withRedelivery, withCrashSteps, withBenchmarks] = projects;
+const projects = await Promise.all([REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map(unpackThoseWith));
+const [withRedelivery, withCrashSteps, withBenchmarks, withWorkerTest] = projects;
 afterAll(() => {
   for (const { cwd } of projects.flat()) rmSync(cwd, { recursive: true, force: true });
 });
@@ -57,5 +65,40 @@ test.each(withBenchmarks)(
     const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, LOCK_BENCHMARKS);
     expect(comparison).toMatchObject({ comparable: true, findings: [] });
     expect(JSON.stringify(comparison)).toContain("acquire.p50");
+    if (latency[0].bestCase) expect(JSON.stringify(comparison)).toContain("bestCase.p50");
   },
 );
+
+test("a release has stored a best-case cost", () => {
+  const costs = withBenchmarks.map(({ cwd }) => json(cwd, LOCK_BENCHMARKS, "result.json").latency[0].bestCase);
+  expect(costs).toContainEqual(expect.objectContaining({ p50Ms: expect.any(Number) }));
+});
+
+test.each(withWorkerTest)("the worker test of release $release opens whole, and its plan loads", async ({ cwd }) => {
+  const { worker } = await expectToOpenWhole(cwd, WORKER_TEST);
+  const page = readFileSync(join(cwd, WORKER_TEST, "report.html"), "utf8");
+  expect(worker.rows).not.toEqual([]);
+  const letters = (text: string) => text.replace(/<[^>]*>|&#?\w+;|\W/g, "");
+  expect(worker.rows.filter(({ situation }) => !letters(page).includes(letters(situation)))).toEqual([]);
+  expect(await resultOf(cwd, "compare", WORKER_TEST, WORKER_TEST)).toMatchObject({ comparable: true, findings: [] });
+  expect(await resultOf(cwd, "replay", WORKER_TEST, "--dry-run")).toMatchObject({ seed: 7 });
+});
+
+// Later releases may add situations and findings, so this asserts only on the accepted ones.
+test.each(withWorkerTest)("the worker findings that release $release accepted still match", async ({ cwd }) => {
+  const [command, ...args] = json(cwd, WORKER_TEST, "arguments.json");
+  const file = join(WORKER_TEST, "harness.known.yaml");
+  const { stdout, stderr } = await execa(
+    "node",
+    [commandOf(thisPackage), command, "--json", "--known", file, ...args],
+    {
+      cwd,
+      reject: false,
+    },
+  );
+  const entries = readFileSync(join(cwd, file), "utf8").match(/^ *- command:/gm);
+  expect(
+    JSON.parse(stdout).known?.map(({ outcome }) => outcome),
+    stderr,
+  ).toEqual(entries.map(() => "occurred"));
+});

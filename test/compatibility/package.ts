@@ -30,6 +30,9 @@ export const REDELIVERY = "redelivery";
 export const CRASH_STEPS = "app-crash-steps";
 export const LOCK_BENCHMARKS = "lock-benchmarks";
 
+/** The run folder in a release archive for the worker test. It also holds the run's arguments and its accepted findings. */
+export const WORKER_TEST = "worker-test";
+
 /** The files in a release archive that hold the output of `harness accept`, and the arguments of the accepted run. */
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";

@@ -3,7 +3,7 @@ import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
 import { commandOf, LOCK_BENCHMARKS, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
-import { recordCrashSteps, recordRedelivery } from "./record-jobs.ts";
+import { recordCrashSteps, recordRedelivery, recordWorkerTest } from "./record-jobs.ts";
 import { recordKnownCauses } from "./record-known.ts";
 import { recordDevices, recordReplicas } from "./record-replicas.ts";
 import { recordScenarios, recordWarmSearches } from "./record-scenarios.ts";
@@ -74,6 +74,7 @@ export interface Recorder {
 export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unknown>>> = {
   redelivery: recordRedelivery,
   "crash-steps": recordCrashSteps,
+  "worker-test": recordWorkerTest,
   "lock-benchmarks": ({ store }) => store(LOCK_BENCHMARKS, benchmarks),
   replicas: recordReplicas,
   devices: recordDevices,

@@ -1,6 +1,6 @@
-import { cpSync } from "node:fs";
+import { cpSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { CRASH_STEPS, REDELIVERY, thisPackage } from "./package.ts";
+import { CRASH_STEPS, REDELIVERY, thisPackage, WORKER_TEST } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
 /** Stores the counterexample of a job that is not idempotent. */
@@ -22,4 +22,15 @@ export async function recordCrashSteps({ work, find }: Recorder): Promise<void> 
     ...["--effect", "sent invoice (\\S+)", "--env", "WAY=two commands"],
     ...["--start", `node ${worker} {id}`, "--", "node", worker],
   ]);
+}
+
+/** Stores the worker test of a worker that repeats and loses jobs, with the entries that `harness accept` wrote for it. */
+export async function recordWorkerTest({ work, harness, find }: Recorder): Promise<void> {
+  cpSync(join(thisPackage, "test/compatibility/programs/receipts.mjs"), join(work, "jobs/receipts.mjs"));
+  const options = ["--seed", "7", "--bullmq", "receipts", "--background-within", "500ms"];
+  const args = ["app", ...options, "--", "node", "jobs/receipts.mjs"];
+  await find(WORKER_TEST, args);
+  await harness(["accept"]);
+  renameSync(join(work, "harness.known.yaml"), join(work, WORKER_TEST, "harness.known.yaml"));
+  writeFileSync(join(work, WORKER_TEST, "arguments.json"), JSON.stringify(args));
 }

@@ -65,8 +65,8 @@ describe.each(releases)("files stored by release %s", (release) => {
   });
 
   test("harness export reads every event field from both text and binary histories", async () => {
-    // The compared configurations (arms) run concurrently, so only the event order within each matters.
-    const byArm = (a, b) => String(a.arm).localeCompare(String(b.arm));
+    // The compared configurations (arms) and their trials run concurrently, so only the event order within each round matters.
+    const byArm = (a, b) => String(a.arm).localeCompare(String(b.arm)) || a.round - b.round;
     const eventsIn = (folder: string) =>
       text(`${folder}/history.ndjson`)
         .trimEnd()
