@@ -5,6 +5,7 @@ import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
 import { resolveDistFile } from "../core/folders.ts";
 import { killProcessGroup, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
+import { quotedLines } from "../service/shell.ts";
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { LockProbeResult } from "./module-probe/make-lock.ts";
 
@@ -14,6 +15,11 @@ const LIMITS = { processorS: 15, waitMs: 60_000 };
 const BLOCKED_MS = 600_000;
 /** The maximum number of child processes that test-load users' modules concurrently. */
 const LANES = 2;
+/** How much of a module's output is kept, and how many of its last lines are quoted if it exits while loading. */
+const KEPT_OUTPUT_CHARACTERS = 20_000;
+const QUOTED_LINES = 12;
+/** How long to read a probe's remaining output after its process has exited. */
+const DRAIN_MS = 1_000;
 /** A message from the process that test-loads a module: loading has started, ended or timed out, or what it has learned. */
 export type ModuleProbeMessage = "begins" | "came back" | "still waits" | ModuleFacts;
 
@@ -74,7 +80,7 @@ const LEADER = `
 exec 4<&0
 ulimit -c 0
 (read -r _ <&4; kill -KILL 0) &
-"$@" </dev/null >/dev/null 4<&-
+"$@" </dev/null >&2 4<&-
 echo $?
 wait`;
 
@@ -131,7 +137,7 @@ function startProbe(
     ];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions), commandToAdvise);
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", process.execPath, ...args], {
-      stdio: ["pipe", "pipe", "ignore", "ipc"],
+      stdio: ["pipe", "pipe", "pipe", "ipc"],
       // A separate process group, so that processes that the module starts are ended too.
       detached: true,
     });
@@ -140,6 +146,12 @@ function startProbe(
       exitCode += text.trim();
       killProcessGroup(child);
     });
+    let output = "";
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+      output = (output + text).slice(-KEPT_OUTPUT_CHARACTERS);
+    });
+    // A daemon that the module started may keep the pipe open, and would otherwise delay "close" forever.
+    child.on("exit", () => setTimeout(() => child.stderr?.destroy(), DRAIN_MS).unref());
     let begins = false;
     let cameBack = false;
     let made: ModuleFacts = {};
@@ -175,7 +187,7 @@ function startProbe(
       settle(() => {
         const loop = `it has used ${processorS} s of CPU time and is still running. Look for an infinite loop`;
         if (begins && !cameBack) {
-          resolve({ cannotLoad: made.networkRefusal ?? `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
+          resolve({ cannotLoad: made.networkRefusal ?? `${path} ${howLoadingEnds(exitCode, loop, waitedS, output)}` });
         } else if (exitCode === TIME_USED_UP && !made.isAcquiring) {
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
@@ -192,13 +204,18 @@ const UNSETTLED_AWAIT = "13";
 /** A shell's exit code for a process that SIGXCPU ended. */
 const TIME_USED_UP = String(128 + constants.signals.SIGXCPU);
 
-function howLoadingEnds(exitCode: string, loop: string, waitedS: number | undefined): string {
+function howLoadingEnds(exitCode: string, loop: string, waitedS: number | undefined, output: string): string {
   const hangs = "never finishes loading:";
-  if (exitCode === TIME_USED_UP) return `${hangs} ${loop}`;
+  if (exitCode === TIME_USED_UP) return `${hangs} ${loop}.`;
   if (waitedS !== undefined) {
-    return `${hangs} after ${waitedS} s it was still waiting. Look for a top-level await that never resolves`;
+    return `${hangs} after ${waitedS} s it was still waiting. Look for a top-level await that never resolves.`;
   }
-  if (exitCode === UNSETTLED_AWAIT) return `${hangs} it has a top-level await that never resolves`;
+  if (exitCode === UNSETTLED_AWAIT) return `${hangs} it has a top-level await that never resolves.`;
   const how = exitCode === "" ? "a signal to its process group" : `exit code ${exitCode}`;
-  return `exits its process while loading (${how}). Look for a call to process.exit that runs on import, such as a check of environment variables`;
+  const lines = output.split(/\r?\n/).filter((line) => line.trim() !== "" && !/^\s+at /.test(line));
+  const advice =
+    lines.length > 0
+      ? quotedLines(lines.slice(-QUOTED_LINES))
+      : " Look for a call to process.exit that runs on import, such as a check of environment variables.";
+  return `exits its process while loading (${how}).${advice}`;
 }

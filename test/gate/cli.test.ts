@@ -139,6 +139,8 @@ describe("a user module that hangs or exits while loading", () => {
   test.each([
     ["--lock", "await new Promise(() => {});", /^--lock: .*module\.mjs .*a top-level await that never resolves/],
     ["--lock", "process.exit(3);", /^--lock: .*module\.mjs exits its process while loading \(exit code 3\)/],
+    ["--lock", 'console.error("Set REGION."); process.exit(1);', /exit code 1\)\. Its last lines:\n {2}Set REGION\.$/],
+    ["--config", 'console.log("Set REGION."); process.exit(1);', /Its last lines:\n {2}Set REGION\.$/],
     ["--reporter", "process.exit(0);", /^--reporter: .*module\.mjs exits its process while loading/],
     ["--config", "process.exit(0);", /module\.mjs exits its process while loading/],
   ])("is named in a usage error (%s with the source %j)", async (flag, code, said) => {
