@@ -147,7 +147,8 @@ export class Run<Kind extends Result["kind"]> {
   get folder(): RunFolder {
     if (this.#folder === undefined) {
       const { kind, request, io, folder } = this.#options;
-      this.#folder = folder ?? createRunFolder({ out: request.outFolder, kind, startedAt: this.startedAt });
+      this.#folder =
+        folder ?? createRunFolder({ out: request.outFolder, kind, startedAt: this.startedAt, project: io.cwd });
       io.setRunFolder(this.#folder.path);
     }
     return this.#folder;

@@ -12,6 +12,7 @@ import {
 } from "../core/storage-error.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { tryOr } from "../core/try-or.ts";
+import { withRelativeModulePaths } from "./module-paths.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
 import { suggestRunFolder } from "./stored-document.ts";
 
@@ -25,8 +26,8 @@ export interface RunFolder {
   id: string;
   /** The run folder's absolute path. */
   path: string;
-  /** Writes plan.json, and returns the SHA-256 of its text in hex. */
-  writePlan(plan: object): { file: string; sha256: string };
+  /** Writes a plan, by default as plan.json, and returns the SHA-256 of its text in hex. */
+  writePlan(plan: object, file?: string): { file: string; sha256: string };
   /**
    * Writes result.json. The file is never incomplete. A run can call this several times. After the first time, `latest` is a link to this
    * folder.
@@ -46,10 +47,13 @@ export function createRunFolder({
   out,
   kind,
   startedAt = new Date(),
+  project,
 }: {
   out: string;
   kind: string;
   startedAt?: Date;
+  /** The folder to which the module paths in stored plans are relative. Absent: they stay absolute. */
+  project?: string;
 }): RunFolder {
   const time = startedAt.toISOString().replace(/[-:]|\.\d+/g, "");
   const id = `${kind}-${time}-${randomBytes(3).toString("hex")}`;
@@ -66,7 +70,7 @@ export function createRunFolder({
       { code: "OUT_NOT_WRITABLE", cause: error },
     );
   }
-  return runFolder(path, id, pointLatestTo(resolve(out), id));
+  return runFolder(path, id, pointLatestTo(resolve(out), id), project);
 }
 
 export function openRunFolder(path: string, id: string): RunFolder {
@@ -80,14 +84,14 @@ export function makeRunSubfolder({ id, path }: RunFolder, name: string): RunFold
   return openRunFolder(inner, id);
 }
 
-function runFolder(path: string, id: string, latest: LatestLink): RunFolder {
+function runFolder(path: string, id: string, latest: LatestLink, project?: string): RunFolder {
   return {
     id,
     path,
-    writePlan(plan) {
-      const text = serializePlan(plan);
-      writeAtomically(join(path, PLAN_FILE), text);
-      return { file: PLAN_FILE, sha256: sha256(text) };
+    writePlan(plan, file = PLAN_FILE) {
+      const text = serializePlan(project === undefined ? plan : withRelativeModulePaths(plan, project, path));
+      writeAtomically(join(path, file), text);
+      return { file, sha256: sha256(text) };
     },
     writeResult(result) {
       writeAtomically(join(path, RESULT_FILE), serializeResult(result));

@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { parseJson, readTextFile, tryReadJsonFile } from "../core/text-file.ts";
+import { withAbsoluteModulePaths } from "./module-paths.ts";
 
 /** How error messages name the run that each kind of plan belongs to. */
 const plans = {
@@ -44,7 +45,7 @@ export function parsePlan<Plan>(
       schemaOf(value) === PLAN_SCHEMA,
     );
   try {
-    return parse(value);
+    return parse(withAbsoluteModulePaths(value, file));
   } catch (error) {
     throw refused(`it is damaged, ${messageOf(error)}. Use the plan.json of another run`, true);
   }

@@ -11,7 +11,7 @@ import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import type { ExploredDefect } from "../../results/explore-schema.ts";
 import type { AcceptedFinding } from "../../results/known.ts";
-import { defectPlanFileName, serializePlan } from "../../results/store.ts";
+import { defectPlanFileName } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { explainDefect } from "./defect-source.ts";
@@ -77,6 +77,6 @@ export function sortDefectsBySeverity(defects: readonly Defect[]): Defect[] {
 
 /** Writes a plan into the run folder, and returns the command that replays it. */
 export function storePlan(file: string, plan: LockPlan, run: LockRun, cwd: string): string {
-  run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
+  run.storing(() => run.folder.writePlan(plan, file));
   return formatReplayCommand(relative(cwd, join(run.folder.path, file)), { virtual: true });
 }

@@ -14,6 +14,7 @@ import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
 import { listFaultErrors, withFaultDefaults } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { findMovedModule } from "../../results/module-paths.ts";
 import { defectPlanFileName, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { assertPlanCanBeSimulated } from "../lock/request.ts";
@@ -62,7 +63,12 @@ function rebind(plan: LockPlan): LockPlan {
 function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
   if (existsSync(path)) return { name, path };
   if (/[/\\]dist[/\\]workloads[/\\]/.test(path)) return findWorkload(kind, name, ".").ref;
-  throw new UsageError(`The plan's ${kind} ${name} was at ${path}, but this file does not exist.`, { code: "NO_FILE" });
+  const moved = findMovedModule(path);
+  if (moved !== undefined) return { name, path: moved };
+  throw new UsageError(
+    `The plan's ${kind} ${name} was at ${path}, but this file does not exist. Run the command in the project's folder.`,
+    { code: "NO_FILE" },
+  );
 }
 
 function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
