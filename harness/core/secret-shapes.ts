@@ -61,11 +61,13 @@ export function findWebhookTokens(name: string, value: string): string[] {
     .filter((part) => (/\d/.test(part) ? part.length >= 16 : /[A-Z]/.test(part) && part.length > 20));
 }
 
+/** Whether a name such as `leaderKey` may denote a Redis key or an idempotency key. `apiKey` never does. */
+export const mayNameRedisKey = (name: string): boolean =>
+  /key$/i.test(name) && !/api|access|auth|private|secret|sign|crypt/i.test(name);
+
 /** Whether a value is a Redis key name, as in `LEADER_KEY=leader:main`. Redacting these would make reports unreadable. */
 const isKeyOfRedis = (name: string, value: string): boolean =>
-  /key$/i.test(name) &&
-  !/api|access|auth|private|secret|sign|crypt/i.test(name) &&
-  /^[a-z][a-z_-]*(:([a-z_-]+|v?\d{1,4}))+$/.test(value);
+  mayNameRedisKey(name) && /^[a-z][a-z_-]*(:([a-z_-]+|v?\d{1,4}))+$/.test(value);
 
 interface Shape {
   /** Matches a secret, with the capture groups `name` and `value`. `value` must end the match. */

@@ -1,7 +1,9 @@
 import type { CommandFault } from "../contracts/command-fault.ts";
 import { fateOfCommand } from "../contracts/search-faults.ts";
 import { isTelemetryHost } from "../core/host-names.ts";
+import { findWebhookTokens } from "../core/secret-shapes.ts";
 import { normalizeUrlPath, redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
+import { registerObservedSecrets } from "../core/seen-secrets.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
@@ -308,6 +310,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
 
   private httpRequestIn(bytes: Buffer): ProxiedRequest {
     const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
+    registerObservedSecrets(findWebhookTokens("", `https://${this.host}${path}`));
     return { bytes, kind: method && `${method} ${this.host}${redactSecretPatterns(normalizeUrlPath(path))}` };
   }
 

@@ -1,8 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { groupBy } from "../../core/collections.ts";
-import { isSecretName } from "../../core/secret-shapes.ts";
-import { redactSecrets } from "../../core/secrets.ts";
+import { redactSourceLine } from "../../core/source-secrets.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
 import { parseSourceLocation, readLines } from "./places.ts";
 
@@ -64,20 +63,7 @@ function findPathInRepository(file: string, cwd: string): string | undefined {
   return steps[0] === ".." || steps.includes("node_modules") ? undefined : steps.join("/");
 }
 
-/** Matches a string literal assigned to a name, even as a fallback: `password: env.PW ?? "hunter2"`. */
-const NAMED_LITERAL =
-  /\b((\w+)["']?\s*(?::\s*string\s*)?(?:[:=]|\?\?|\|\|)\s*(?:([\w.]+)\s*(?:\?\?|\|\|)\s*)?(["'`]))(?:\\.|(?!\4).)+/g;
-/** Whether an identifier in source code names a secret. A plain `key` is assumed to be a Redis key. */
-const namesSecret = (name = ""): boolean => name !== "key" && isSecretName(name);
-/** Matches a base64 line of a PEM key or certificate. */
-const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
-
 function showLine(line: string): string {
-  if (BASE64_LINE.test(line)) return "***";
-  const text = redactSecrets(line.slice(0, 10 * MAX_LINE))
-    .replace(NAMED_LITERAL, (whole, before: string, name: string, source?: string) =>
-      namesSecret(name) || namesSecret(source) ? `${before}***` : whole,
-    )
-    .replaceAll("\t", "  ");
+  const text = redactSourceLine(line.slice(0, 10 * MAX_LINE)).replaceAll("\t", "  ");
   return text.length > MAX_LINE ? `${text.slice(0, MAX_LINE - 1)}…` : text;
 }
