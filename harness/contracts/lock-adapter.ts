@@ -339,7 +339,9 @@ function lockModuleOf({ using, capabilities: given }: RoutineLockModule): LockMo
 }
 
 function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
-  const holds = new Map<string, RunningRoutine>();
+  // The holds by token. A `Map` that gains and loses an entry in each cycle costs the garbage collector more than all else in this
+  // wrapper, and that time counts against the user's lock.
+  const holds: Record<string, RunningRoutine> = Object.create(null);
   let lostListener: LostListener | undefined;
   return {
     capabilities,
@@ -361,23 +363,26 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
             }
             const end = (error?: unknown) => (error === undefined ? done() : fail(error));
             hold = { over, end };
-            holds.set(token, hold);
+            holds[token] = hold;
             signal?.addEventListener("abort", () => {
-              if (holds.has(token)) lostListener?.({ key, token, reason: String(signal.reason) });
+              if (token in holds) lostListener?.({ key, token, reason: String(signal.reason) });
             });
             resolve({ outcome: "granted", token, watchesLease: signal !== undefined });
           });
         // `run` may call `work` before it returns a promise.
         const over = Promise.resolve().then(() => lock.run(key, work, ttlMs));
+        // Do not resolve again after a grant, because Node handles a second `resolve` in a slow native callback.
         over.then(
-          () => resolve({ outcome: "refused" }),
+          () => {
+            if (!hold) resolve({ outcome: "refused" });
+          },
           (error: unknown) => resolve({ outcome: "failed", error }),
         );
       });
     },
     async release(_, token, options): Promise<ReleaseOutcome> {
-      const hold = holds.get(token);
-      holds.delete(token);
+      const hold = holds[token];
+      delete holds[token];
       if (!hold) return { outcome: "not-owner" };
       // The lock may call `work` again only after the job has failed.
       const failedAtMs =
@@ -396,8 +401,8 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
     redisKeys: () => [],
     async close() {
       // A worker does not release a lock while it is unsure whether its job was acknowledged. The lock still waits for the end of this work.
-      const unreleased = [...holds.values()];
-      holds.clear();
+      const unreleased = Object.values(holds);
+      for (const token in holds) delete holds[token];
       for (const { end } of unreleased) end(new Error("the worker ends"));
       await Promise.allSettled(unreleased.map(({ over }) => over));
       await lock.close?.();

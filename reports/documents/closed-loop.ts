@@ -53,7 +53,7 @@ export function describeBenchmarkConditions({ arms }: LockResult): string[] {
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(lockColumnHeading);
   const wrapper = ` Holdfast calls ${joinWithAnd(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
   return [
-    `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write.${wrapped.length > 0 ? wrapper : ""}`,
+    `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write. An application that writes each command separately may reach a lower rate.${wrapped.length > 0 ? wrapper : ""}`,
   ];
 }
 

@@ -141,7 +141,7 @@ function barePythonP50Ms(python: string): Promise<number> {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal",
+    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
