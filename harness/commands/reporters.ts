@@ -6,6 +6,7 @@ import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
 import { findSystemResourceError } from "../core/storage-error.ts";
+import { refuseLargeFile } from "../core/text-file.ts";
 import { unlessAborted } from "../core/waiting.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Result } from "../results/result-schema.ts";
@@ -150,6 +151,7 @@ async function loadReporter(name: string, folder: string): Promise<Reporter<Resu
   }
   if (!existsSync(path))
     throw new UsageError(`--reporter ${name}: there is no such file (${path}).`, { code: "NO_FILE" });
+  refuseLargeFile(path);
   const reporter = readReporterModule(await loadReporterModule(path));
   if (typeof reporter !== "string") return reporter;
   throw new UsageError(`--reporter ${name}: ${reporter}.`, { code: "BAD_MODULE" });

@@ -30,6 +30,7 @@ import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { resolveDistFile } from "../core/folders.ts";
 import { requireExportedFunction } from "../core/load-module.ts";
+import { refuseLargeFile } from "../core/text-file.ts";
 import { BRIDGE_GUIDE_PATH } from "../lock/bridge/languages.ts";
 import { readCallOption, WRAPPER_FILE_SUFFIX } from "../lock/call/call.ts";
 import { parseCallOption } from "../lock/call/parse-call.ts";
@@ -66,6 +67,7 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
     const path = resolve(folder, place);
     if (!existsSync(path))
       throw new UsageError(`--${kind} ${place}: there is no such file (${path}).`, { code: "NO_FILE" });
+    refuseLargeFile(path);
     return {
       ref: { name: basename(path, path.endsWith(WRAPPER_FILE_SUFFIX) ? WRAPPER_FILE_SUFFIX : extname(path)), path },
       options,

@@ -1,11 +1,11 @@
 import { spawnSync } from "node:child_process";
-import { readFileSync, realpathSync } from "node:fs";
+import { realpathSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { persistentCacheFolder, resolveDistFile } from "./folders.ts";
-import { detectUtf16Encoding } from "./text-file.ts";
+import { isUtf16File, readModuleSource } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
 const NOT_LOADED = " could not be loaded: ";
@@ -32,7 +32,6 @@ export async function loadModule(
   try {
     loaded = exportsOf(await load(file));
   } catch (error) {
-    if (isUtf16(file)) throw new Error(`${path}${NOT_LOADED}it is saved as UTF-16. Save it as UTF-8`, { cause: error });
     const place = messageOf(error).includes(`${path}:`) ? undefined : findErrorLocation(error, path);
     const where = place === undefined ? "" : ` (${place})`;
     throw new Error(`${path}${NOT_LOADED}${explainModuleLoadError(error, path)}${where}`, { cause: error });
@@ -42,14 +41,10 @@ export async function loadModule(
   return typeof inner === "object" && inner !== null ? { ...inner, ...loaded } : { ...loaded };
 }
 
-function isUtf16(file: string): boolean {
-  return tryOr(() => detectUtf16Encoding(readFileSync(file)) !== undefined, false);
-}
-
 const JAVASCRIPT = /\.m?js$/;
 
 const importFile = (file: string): Promise<unknown> =>
-  JAVASCRIPT.test(file) ? import(pathToFileURL(file).href) : importTypeScript(file);
+  JAVASCRIPT.test(file) && !isUtf16File(file) ? import(pathToFileURL(file).href) : importTypeScript(file);
 
 /** jiti instances by cache folder. They are reused, because creating one takes longer than loading a small module. */
 const loaders = new Map<string | false, Promise<Jiti>>();
@@ -71,7 +66,7 @@ const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?Decorat
 
 /** @throws Error if the file uses standard (TC39) decorators, which jiti would compile as legacy decorators */
 export function refuseStandardDecorators(path: string): void {
-  if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) return;
+  if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readModuleSource(path))) return;
   throw new Error(
     "it uses a standard (TC39) decorator, but Holdfast compiles TypeScript with legacy decorators (experimentalDecorators), which " +
       "behave differently. Compile the file yourself, and pass the resulting .js file",
@@ -85,7 +80,9 @@ export function refuseStandardDecorators(path: string): void {
 export async function importTypeScript(path: string): Promise<unknown> {
   refuseStandardDecorators(path);
   try {
-    return await (await typeScriptLoader()).import(path);
+    const jiti = await typeScriptLoader();
+    if (!isUtf16File(path)) return await jiti.import(path);
+    return await jiti.evalModule(readModuleSource(path), { filename: path, async: true, forceTranspile: true });
   } catch (error) {
     // Replace the cryptic error that the jiti loader throws if a module's default export is null or undefined.
     if (!/^Cannot read properties of (null|undefined) \(reading 'then'\)$/.test(messageOf(error))) throw error;

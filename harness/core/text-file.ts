@@ -1,5 +1,5 @@
 import { constants } from "node:buffer";
-import { readFileSync, statSync } from "node:fs";
+import { closeSync, openSync, readFileSync, readSync, statSync } from "node:fs";
 import JSON5 from "json5";
 import { UsageError } from "./errors.ts";
 import { tryOr } from "./try-or.ts";
@@ -14,14 +14,43 @@ export function detectUtf16Encoding([first, second]: Uint8Array): "utf-16le" | "
 
 const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1e6).toLocaleString("en-US")} MB`;
 
+/**
+ * Refuses a file that no string can hold, before anything tries to load it into memory. The caller reports a missing file.
+ * @throws UsageError that states the limit
+ */
+export function refuseLargeFile(path: string): void {
+  const size = tryOr(() => statSync(path).size, 0);
+  if (size <= constants.MAX_STRING_LENGTH) return;
+  throw new UsageError(
+    `${path} is too large: it has ${inMegabytes(size)}, and the limit is ${inMegabytes(constants.MAX_STRING_LENGTH)}. Check that you named the right file.`,
+    { code: "TOO_LARGE" },
+  );
+}
+
+/** The first bytes of a file, which identify its format. */
+export function readFileStart(path: string, length: number): Buffer {
+  const descriptor = openSync(path, "r");
+  try {
+    const bytes = Buffer.alloc(length);
+    return bytes.subarray(0, readSync(descriptor, bytes));
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** Whether a file is in UTF-16, in which Node cannot load a module. */
+export const isUtf16File = (path: string): boolean =>
+  tryOr(() => detectUtf16Encoding(readFileStart(path, 2)) !== undefined, false);
+
+/** A module's source as Node reads it, with its line endings unchanged. Unlike Node, it also decodes UTF-16. */
+export function readModuleSource(path: string): string {
+  const bytes = readFileSync(path);
+  return new TextDecoder(detectUtf16Encoding(bytes) ?? "utf-8").decode(bytes);
+}
+
 /** The text of a file, without a byte order mark, and with `\n` at the end of lines. @throws UsageError if no string can hold it */
 export function readTextFile(path: string): string {
-  const { size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
-  if (size > constants.MAX_STRING_LENGTH)
-    throw new UsageError(
-      `${path} is too large: it has ${inMegabytes(size)}, and the limit is ${inMegabytes(constants.MAX_STRING_LENGTH)}. Check that you named the right file.`,
-      { code: "TOO_LARGE" },
-    );
+  refuseLargeFile(path);
   const bytes = readFileSync(path);
   let text: string;
   try {

@@ -3,6 +3,7 @@ import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import TinyQueue from "tinyqueue";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
+import { UsageError } from "../core/errors.ts";
 import { hasKnownSecret, redactRegisteredSecretsIn, redactSecrets } from "../core/secrets.ts";
 import { storageErrorOf, withStorageErrors } from "../core/storage-error.ts";
 import { detectUtf16Encoding, readTextFile } from "../core/text-file.ts";
@@ -362,6 +363,9 @@ interface LineBatch {
   tail?: string | undefined;
 }
 
+/** A history may have any size, because it is streamed. Only its lines, which are single events, are limited. */
+const MAX_LINE_BYTES = 64e6;
+
 /** Reads a file by chunks of about `chunkBytes`, cut at newlines. A line longer than a chunk is read whole. */
 export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGenerator<LineBatch> {
   const handle = await open(file, "r");
@@ -370,6 +374,11 @@ export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGener
     let kept = 0;
     let firstLine = 1;
     for (;;) {
+      if (kept >= MAX_LINE_BYTES)
+        throw new UsageError(
+          `Line ${firstLine} of ${file} is too large: the limit is ${MAX_LINE_BYTES / 1e6} MB. Check that you named the right file.`,
+          { code: "TOO_LARGE" },
+        );
       if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
       const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
       const filled = kept + bytesRead;

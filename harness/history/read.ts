@@ -4,6 +4,7 @@ import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
+import { refuseLargeFile } from "../core/text-file.ts";
 import { tryParseJson } from "../core/try-or.ts";
 import { decodeHistory } from "./export/binary.ts";
 import { binaryExportFormat } from "./export/registry.ts";
@@ -73,6 +74,7 @@ export const truncatedLineWarnings = ({ torn }: StoredHistory): string[] =>
 
 /** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */
 function readBinary(file: string): StoredHistory {
+  refuseLargeFile(file);
   const { header, events } = decodeHistory(readFileSync(file), file);
   const rounds = collectRounds();
   rounds.add(events);

@@ -4,6 +4,7 @@ import type { Check } from "../contracts/check.ts";
 import type { LockPlan } from "../contracts/lock-plan.ts";
 import { UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
+import { refuseLargeFile } from "../core/text-file.ts";
 import { lockCheckers } from "./checks/registry.ts";
 
 const callable = z.custom<() => unknown>((value) => typeof value === "function", "must be a function");
@@ -22,6 +23,7 @@ const checkSchema = z.object({
 export async function loadCustomChecks({ checks: paths = [] }: Pick<LockPlan, "checks">): Promise<Check[]> {
   const checks: Check[] = [];
   for (const path of paths) {
+    refuseLargeFile(path);
     const module = await loadModule(path);
     for (const given of [module.checks ?? module.default ?? module].flat()) {
       const [issue] = checkSchema.safeParse(given).error?.issues ?? [];

@@ -1,8 +1,8 @@
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
 import { UsageError } from "../core/errors.ts";
 import { getOrCompute } from "../core/remembered.ts";
-import { readTextFile } from "../core/text-file.ts";
+import { readFileStart, readTextFile } from "../core/text-file.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { chooseMigrations, listCodeMigrations, removeDownMigration } from "./migration-files.ts";
@@ -64,7 +64,7 @@ function readSqlFile(file: string, leftOut: LeftOut): { file: string; text: stri
 }
 
 function isArchive(file: string): boolean {
-  return readFileSync(file).toString("latin1", 0, 5) === "PGDMP";
+  return readFileStart(file, 5).toString("latin1") === "PGDMP";
 }
 
 /** Retargets a statement from `pg_dump --create` to the DATABASE_URL database. Returns "" if the statement is not needed. */

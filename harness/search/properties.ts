@@ -1,7 +1,7 @@
-import { readFileSync } from "node:fs";
 import { inspect, stripVTControlCharacters } from "node:util";
 import { getOrCompute } from "../core/remembered.ts";
 import { redactAndTruncate } from "../core/secrets.ts";
+import { readModuleSource } from "../core/text-file.ts";
 import { callerOf } from "../traffic/places/caller.ts";
 import { findPackageOfFile, findUserCodeLocation, parseStackFrames } from "../traffic/places/places.ts";
 
@@ -48,7 +48,7 @@ const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
 export function readAssertionSource(place: string): string {
   return getOrCompute(assertions, place, () => {
     const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
-    const lines = readFileSync(file, "utf8")
+    const lines = readModuleSource(file)
       .split("\n")
       .slice(Number(line) - 1, Number(line) + 9);
     const begin = Math.max(0, lines[0]?.search(/(?<!["'\w:])(assert|expect)\b/) ?? 0);

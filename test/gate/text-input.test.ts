@@ -12,6 +12,7 @@ import { loadModule } from "../../harness/core/load-module.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { parseJson, readTextFile } from "../../harness/core/text-file.ts";
 import { readHistoryEvents } from "../../harness/history/read.ts";
+import { loadWorkload } from "../../harness/lock/call/project.ts";
 import { readResult } from "../../harness/results/store.ts";
 import { folderForTest } from "../support/run-harness.ts";
 
@@ -128,10 +129,10 @@ test("a misnamed configuration file causes a warning", () => {
   expect(warnOfMisnamedConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
 });
 
-test("a UTF-16 module is rejected with advice to save it as UTF-8", async () => {
-  await expect(loadModule(saved("lock.ts", utf16("\ufeffexport default {};")).path)).rejects.toThrow(
-    "Save it as UTF-8",
-  );
+test.each(["ts", "mjs", "cjs"])("a .%s module may be in UTF-16", async (ending) => {
+  const source = ending === "cjs" ? 'exports.name = "é";' : 'export const name = "é";';
+  const { path } = saved(`stubs.${ending}`, utf16(`\ufeff${source}\r\n`));
+  for (const load of [loadModule, loadWorkload]) expect(await load(path)).toMatchObject({ name: "é" });
 });
 
 test("a module path with inline options may contain parentheses in a folder name", () => {

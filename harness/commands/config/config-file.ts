@@ -13,7 +13,7 @@ import {
 } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { explainModuleLoadError, loadModule } from "../../core/load-module.ts";
-import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
+import { parseJson, readTextFile, refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
@@ -79,6 +79,7 @@ export async function readConfigFile({
       code: "NO_CONFIG",
     });
   }
+  refuseLargeFile(path);
   const shown = relative(cwd, path).startsWith("..") ? path : relative(cwd, path);
   const contents = validate(await load(path, shown), shown);
   return {

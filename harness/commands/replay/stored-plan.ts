@@ -8,7 +8,7 @@ import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
-import { tryReadJsonFile } from "../../core/text-file.ts";
+import { refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
@@ -61,6 +61,7 @@ function rebind(plan: LockPlan): LockPlan {
 }
 
 function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
+  refuseLargeFile(path);
   if (existsSync(path)) return { name, path };
   if (/[/\\]dist[/\\]workloads[/\\]/.test(path)) return findWorkload(kind, name, ".").ref;
   const moved = findMovedModule(path);

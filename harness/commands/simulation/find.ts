@@ -4,6 +4,7 @@ import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
+import { refuseLargeFile } from "../../core/text-file.ts";
 import { formatProgramName } from "../../results/tested.ts";
 import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
@@ -55,6 +56,7 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
       },
     );
   }
+  refuseLargeFile(file);
   const way = relative(cwd, file).replaceAll(sep, "/");
   const name = `${way.startsWith("../") ? "" : "./"}${way}${member ? `#${member}` : ""}`;
   return { name, file: realpathSync(file), member: member ?? "default" };

@@ -1,8 +1,9 @@
 // Detects a CRDT adapter by parsing a module's exports, without running it. Unknown modules are loaded with the network blocked, which
 // fails for an adapter that connects to a real server at its top level. If parsing is inconclusive, the module is treated as unknown.
-import { readFileSync } from "node:fs";
+
 import { type AnyNode, parse, type Token } from "acorn";
 import { typeScriptLoader } from "../../core/load-module.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 
 /**
  * Whether the source text at `path` clearly exports a CRDT adapter. Follows re-exports, and runs no code.
@@ -11,7 +12,7 @@ import { typeScriptLoader } from "../../core/load-module.ts";
 export async function declaresAdapter(path: string, importers: readonly string[] = []): Promise<boolean> {
   if (importers.includes(path)) return false;
   try {
-    const source = readFileSync(path, "utf8");
+    const source = readModuleSource(path);
     const code = /\.[cm]?js$/.test(path)
       ? source
       : (await typeScriptLoader()).transform({ source, filename: path, ts: true, async: true });

@@ -1,9 +1,9 @@
-import { readFileSync } from "node:fs";
 import { relative } from "node:path";
 import { z } from "zod";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
 import type { Environment } from "./sandbox.ts";
@@ -83,7 +83,7 @@ export const suggestBrowser = (error: unknown): string =>
     : "";
 
 function findOptionLine(path: string, member: string): string {
-  const lines = readFileSync(path, "utf8").split("\n");
+  const lines = readModuleSource(path).split("\n");
   const start = Math.max(
     0,
     lines.findIndex((line) => /defineReplicas\s*[(<]/.test(line)),

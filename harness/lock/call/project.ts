@@ -4,6 +4,7 @@ import { sep } from "node:path";
 import { pathToFileURL } from "node:url";
 import { resolveDistFile } from "../../core/folders.ts";
 import { loadModule } from "../../core/load-module.ts";
+import { isUtf16File } from "../../core/text-file.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
 import type { ModuleExports, ProjectImporter } from "./imports.ts";
@@ -53,7 +54,7 @@ export function loadPolyfills(file: string): void {
 
 async function importFile(file: string): Promise<unknown> {
   loadPolyfills(file);
-  if (/\.m?js$/.test(file)) {
+  if (/\.m?js$/.test(file) && !isUtf16File(file)) {
     try {
       const module: unknown = await import(pathToFileURL(file).href);
       loadedByNode.add(file);

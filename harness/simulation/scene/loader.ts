@@ -2,7 +2,6 @@
 // every start, up to a thousand times a second. So each file is transpiled to CommonJS and compiled to a function once, and each
 // process's `Loader` calls that function again. Packages that are slow to evaluate can be left to Node, and shared.
 
-import { readFileSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, resolve as resolvePath } from "node:path";
 // Import the real `process`, because the global one may belong to a simulated device, and is slow to create.
@@ -14,6 +13,7 @@ import { withRealFileSystem } from "../../core/disk.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
 import { getOrCompute } from "../../core/remembered.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
@@ -107,7 +107,7 @@ function compileModule(file: string, code: string, isAsync: boolean, innerParame
 
 /** Turns a file into CommonJS, and compiles it. @param mayAwait true: the module may use `await` at its top level */
 export function translate(file: string, mayAwait: boolean): Compiled & { code: string; isAsync: boolean } {
-  const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
+  const source = readModuleSource(file).replace(/^#!.*/, "");
   const wrap = (code: string, isAsync = false, isEsm = false, innerParameters = "") => ({
     code,
     isAsync,

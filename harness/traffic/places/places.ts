@@ -1,9 +1,9 @@
-import { readFileSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { getOrCompute } from "../../core/remembered.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import type { StackFrame } from "../../results/common-schema.ts";
 
 // Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line numbers, so only
@@ -33,9 +33,7 @@ export function parseSourceLocation(place: string): { file: string; line: number
 
 export function readLines(file: string): string[] {
   try {
-    return withRealFileSystem(() => readFileSync(file, "utf8"))
-      .replace(/^\uFEFF/, "")
-      .split(/\r\n|[\n\r\u2028\u2029]/);
+    return withRealFileSystem(() => readModuleSource(file)).split(/\r\n|[\n\r\u2028\u2029]/);
   } catch {
     return [];
   }
