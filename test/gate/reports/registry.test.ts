@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { resultSchema } from "../../../harness/results/result-schema.ts";
 import { cellText } from "../../../reports/document.ts";
@@ -30,6 +31,11 @@ describe("the registry of reporters", () => {
     for (const { name } of builtInReporters) expect(findReporter(name)).toBeDefined();
     expect(findReporter("no-such-reporter")).toBeUndefined();
   });
+});
+
+it("the golden pages stay short enough to review", () => {
+  const pages = GOLDEN_PAGES.map((name) => readFileSync(golden(`${name}.html.txt`), "utf8"));
+  expect(pages.join("").split("\n").length).toBeLessThan(7_000);
 });
 
 describe.each(examples)("the example result $name", ({ name, make }) => {
@@ -98,7 +104,7 @@ function expectContent(page: string, result): void {
   expect(expected.filter((text) => !shown.includes(letters(text)))).toEqual([]);
 }
 
-/** Reduces a page to its elements, classes, ids and text, one per line. Styles, scripts, charts and the charts' numbers are removed. */
+/** Reduces a page to its elements, classes, ids and text, with one block or table row per line. Styles, scripts, charts and the charts' numbers are removed. */
 function structureOf(page: string): string {
   return page
     .replace(/<(style|script)>[\s\S]*?<\/\1>/g, "")
@@ -110,5 +116,5 @@ function structureOf(page: string): string {
     .replace(/<tbody>[\s\S]*?<\/tbody>/g, (body) =>
       body.length > 4000 ? `<tbody>${body.match(/<tr/g)?.length} rows</tbody>` : body,
     )
-    .replace(/></g, ">\n<");
+    .replace(/><(?!\/|(?:td|th|span|a|b|i|code|strong|time)\b)/g, ">\n<");
 }
