@@ -1,4 +1,4 @@
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../harness/jobs/default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "../../harness/jobs/situations.ts";
 import { code, table } from "./markdown.ts";
 
 interface Explanation {
@@ -89,7 +89,7 @@ const explanations: Record<DefaultFaultName, Explanation> = {
 export function defaultFaultsSection(): string {
   const rows = DEFAULT_FAULTS.map((name) => {
     const { effect, source } = explanations[name];
-    return [code(name), effect, getFaultSettings(name).isRare ? `only some setups: ${source}` : source];
+    return [code(name), effect, getSituation(name).isRare ? `only some setups: ${source}` : source];
   });
   return [
     "## Default faults of `harness app`",

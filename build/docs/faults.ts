@@ -4,7 +4,7 @@ import { LOCK_SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-
 import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
-import { listDefaultFaultsImplementedBy } from "../../harness/jobs/default-faults.ts";
+import { listDefaultFaultsImplementedBy } from "../../harness/jobs/situations.ts";
 import { defaultFaultsSection } from "./default-faults.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 

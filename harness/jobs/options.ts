@@ -13,7 +13,7 @@ import {
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { GUARANTEES } from "../service/plan.ts";
-import { DEFAULT_FAULTS } from "./default-faults.ts";
+import { DEFAULT_FAULTS } from "./situations.ts";
 
 const PROGRAM_HELP_GROUP = "Program";
 const EFFECTS_HELP_GROUP = "Effects";

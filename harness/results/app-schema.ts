@@ -22,6 +22,7 @@ export type FaultOutcome = z.infer<typeof faultOutcomeSchema>;
 /** A trial: one injected fault, and the outcome of the jobs or requests around it. */
 const trialRowSchema = z.object({
   id: z.int(),
+  /** 0 for a stepped situation, in which each step counts as a job. */
   round: z.int(),
   /** The fault's name in `--only-faults` or `--faults`. null for the fault-free trial. */
   fault: z.string().nullable(),
@@ -36,6 +37,8 @@ const trialRowSchema = z.object({
   refused: z.int(),
   lost: z.int(),
   twice: z.int(),
+  /** True if the trial observed no effects. `lost` and `twice` are then 0, whatever happened. */
+  isUncounted: z.boolean().optional(),
   /**
    * Time from the fault's end until a probe job or request was served, excluding time spent on older work. null: never served.
    * Absent: no probe was sent.
@@ -191,7 +194,7 @@ export const appResultSchema = z.object({
   redelivery: singleSimulationResultSchema.optional(),
   /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
   crashSteps: crashStepsSchema.optional(),
-  /** Present only in the result of the worker test. */
+  /** The situations through which one job was stepped. Absent if the run had only timed trials. */
   worker: workerTestSchema.optional(),
   /** The suggested fix for the worst finding. */
   help: z.string().nullable(),
@@ -231,6 +234,10 @@ export const appResultSchema = z.object({
 });
 
 export type AppResult = z.infer<typeof appResultSchema>;
+
+/** Whether a run only stepped through one job, and had no timed trial. */
+export const isOnlyStepped = ({ worker, trials = [] }: AppResult): boolean =>
+  worker !== undefined && trials.every(({ round }) => round === 0);
 
 /** Whether an outside call, as the worker test names it, is an email over SMTP. */
 export const isMailCall = (name: string): boolean => name.startsWith("mail to ");

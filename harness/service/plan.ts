@@ -60,8 +60,13 @@ export type EffectSource = z.infer<typeof effectSourceSchema>;
 
 export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
 
-export const PROVIDER_FAULTS = ["provider-error", "provider-reply-lost"] as const;
-export const WORKER_FAULTS = ["redeliver", "worker-kill", "worker-terminate", ...PROVIDER_FAULTS] as const;
+export const WORKER_FAULTS = [
+  "redeliver",
+  "worker-kill",
+  "worker-terminate",
+  "provider-error",
+  "provider-reply-lost",
+] as const;
 export type WorkerFault = (typeof WORKER_FAULTS)[number];
 
 /** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
@@ -71,6 +76,15 @@ export const CRASH_IDS = { job: 2, probe: 3, batch: [4, 5] };
 
 /** The name of the step that has the faults of `--faults`. */
 export const GIVEN_STEP = "trouble";
+
+/** How a real run tests one row of the table of situations. */
+const plannedSituationSchema = z.object({
+  fault: z.string(),
+  /** `stepped`: one job, step by step. `timed`: a trial with many jobs. Empty if the options rule the situation out. */
+  runs: z.array(z.enum(["stepped", "timed"])),
+  whyNotStepped: z.string().optional(),
+});
+export type PlannedSituation = z.infer<typeof plannedSituationSchema>;
 
 /** The plan of `harness app`. The default faults are made later, when the first round has shown how the program works. */
 export const appPlanSchema = z.object({
@@ -104,7 +118,11 @@ export const appPlanSchema = z.object({
   redelivery: z.enum(["first", "alone"]).optional(),
   /** Whether `worker-kill` tries every step of one job. Absent in plans before 0.6, which have only timed kills. */
   killsAtEachStep: z.boolean().optional(),
-  /** The faults of the worker test, which finds one job's effects by itself and replaces the timed trials. Absent in any other run. */
+  /** The situations of a real run of jobs. Absent in other modes, and in plans before 0.10. */
+  situations: z.array(plannedSituationSchema).optional(),
+  /** Whether every outside host has a stub. Absent in other modes, and in plans before 0.10. */
+  hasStubs: z.boolean().optional(),
+  /** The faults of a run that steps through one job, and has no timed trial. Absent in any other run. */
   workerFaults: z.array(z.enum(WORKER_FAULTS)).optional(),
   /** Patterns that no line of the output may match. */
   never: z.array(z.string()).optional(),
@@ -121,6 +139,14 @@ export const appPlanSchema = z.object({
   given: z.object({ options: z.record(z.string(), z.array(z.string())), command: z.array(z.string()) }).optional(),
 });
 export type AppPlan = z.infer<typeof appPlanSchema>;
+
+/** The faults through which one job is stepped, in the order of their tests. */
+export const listSteppedFaults = ({ situations = [] }: Pick<AppPlan, "situations">): WorkerFault[] =>
+  WORKER_FAULTS.filter((fault) => situations.some((one) => one.fault === fault && one.runs.includes("stepped")));
+
+/** Writes a check or an effect option for a hint. Alone, such an option would give the run this machine's network, and no stubs. */
+export const formatCheckFlag = ({ hasStubs }: AppPlan, flag: string): string =>
+  hasStubs ? `--network private ${flag}` : flag;
 
 /** How many jobs the run adds one by one. 0: they are added all at once, or the program finds them by itself. */
 export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);

@@ -15,10 +15,14 @@ export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
 
 /** Each kind of violation is one defect. It shows its first occurrence, and names all faults that caused it. */
 export function listAppDefects(result: AppResult): Defect[] {
-  const { findings, properties = [], trials = [], redelivery, help, status, statusReason, known } = result;
+  const { properties = [], trials = [], redelivery, help, status, statusReason, known } = result;
   const subject = formatProgramName(result.program, result.config.role);
   const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
-  if (result.worker) return [...ofRedelivery, ...listWorkerDefects(result, subject)];
+  const ofSteps = listWorkerDefects(
+    result.findings.filter(({ story }) => story),
+    subject,
+  );
+  const findings = result.findings.filter(({ story }) => !story);
   const violated = properties.filter((property) => property.state === "violated");
   const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
     const [defect] = describeFindings(same.slice(0, 1)) as [Defect];
@@ -28,17 +32,18 @@ export function listAppDefects(result: AppResult): Defect[] {
         .map(({ isOfOverlap }) => (isOfOverlap ? "overlapping faults" : nameOfTrial(row))),
     );
     // The result's reason and advice describe its first finding, unless known findings have changed the order.
-    const isExplainedByStatus = index === 0 && status === "failed" && !known && !redelivery?.counterexample;
+    const isFirst = index === 0 && ofSteps.length === 0;
+    const isExplainedByStatus = isFirst && status === "failed" && !known && !redelivery?.counterexample;
     return {
       ...defect,
       title: faults.length === 0 ? defect.title : `${defect.title} (${[...new Set(faults)].join("; ")})`,
       notes: isExplainedByStatus ? [statusReason] : defect.notes,
       // A property stores the output that goes with its first finding, such as that of a failed --check or a crash.
       output: violated.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,
-      fix: (index === 0 && help) || defect.fix,
+      fix: (isFirst && help) || defect.fix,
       replay: same[0]!.replay,
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
     };
   });
-  return [...ofRedelivery, ...ofTrials];
+  return [...ofRedelivery, ...ofSteps, ...ofTrials];
 }

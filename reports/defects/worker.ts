@@ -1,4 +1,4 @@
-// The defects of the worker test, apart from those of its redelivery search.
+// The defects of a stepped job, apart from those of its redelivery search.
 import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import { appFindingKey } from "../../harness/results/tested.ts";
@@ -6,7 +6,7 @@ import type { Defect } from "./defect.ts";
 import { describeTimelineSteps } from "./timeline-steps.ts";
 
 /** Findings with the same outcome and the same fix, or else the same explanation, are one defect, which shows the most common of their faults. */
-export function listWorkerDefects({ findings }: AppResult, subject: string): Defect[] {
+export function listWorkerDefects(findings: AppResult["findings"], subject: string): Defect[] {
   const identify = ({ check, story, message }: AppResult["findings"][number]) =>
     `${check} ${story?.fix ?? (story?.notes.join() || message)}`;
   return [...groupBy(findings, identify).values()].map((same) => {

@@ -4,6 +4,7 @@ import {
   type FaultOutcome,
   type FaultTrialOutcome,
   isCrashFailure,
+  isOnlyStepped,
   listCrashes,
 } from "../../harness/results/app-schema.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
@@ -34,7 +35,9 @@ export function buildAppReport(result: AppResult): ReportDocument {
           `${role.processes} × ${escapeAndTruncate(role.name, 40)} (${escapeAndTruncate(role.program.join(" "), 100)})`,
       )
       .join(", ") ?? `${plural(workers, "worker", "workers")} of ${escapeAndTruncate(program.join(" "), 200)}`;
-  const table = trials ? trialTable(result, trials) : outcomeTable(result);
+  const table = trials
+    ? trialTable(result, result.worker ? trials.filter(({ round }) => round > 0) : trials)
+    : outcomeTable(result);
   const document: ReportDocument = {
     kind: "app report",
     setting: `${processes}, seed ${seed}, ${formatRunDuration(durationMs)}.`,
@@ -101,23 +104,35 @@ function stepTable(crashes: CrashSteps): ReportBlock[] {
 
 function trialTable({ outcomes = [] }: AppResult, trials: readonly FaultTrialOutcome[]): ReportBlock[] {
   if (trials.length === 0) return [];
+  const areCounted = !trials.some(({ isUncounted }) => isUncounted);
   const rows = trials.map((trial): TableCell[] => {
     const { offered, refused, lost, twice, recoveredAfterMs, harm, struck, sharesWith } = trial;
     return [
       nameOfTrial(trial),
       ...[offered, refused].map((figure) => (sharesWith === undefined ? formatNumber(figure) : "″")),
-      ...[lost, twice].map((figure) => formatNumber(figure)),
+      ...(areCounted ? [lost, twice].map((figure) => formatNumber(figure)) : []),
       recoveredAfterMs === null ? { text: "never", tone: "bad" } : formatDuration(recoveredAfterMs ?? null),
       harm ? MARKS[harm] : struck ? "" : { text: "not tested", tone: "quiet" },
     ];
   });
-  const head = ["Trial", "Jobs", "Rejected", "Lost", "Duplicated", "Recovered after", "Failure"];
+  const head = [
+    "Trial",
+    "Jobs",
+    "Rejected",
+    ...(areCounted ? ["Lost", "Duplicated"] : []),
+    "Recovered after",
+    "Failure",
+  ];
   const isShared = ({ id, harm }: FaultTrialOutcome) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
     ? ["″ marks faults that overlapped. A failure that cannot be attributed to one of them is listed under the first."]
     : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
-  return [{ table: { head, align: "lrrrrrl", rows } }, ...overlap, ...(outcomes.length > 0 ? [details] : [])];
+  return [
+    { table: { head, align: areCounted ? "lrrrrrl" : "lrrrl", rows } },
+    ...overlap,
+    ...(outcomes.length > 0 ? [details] : []),
+  ];
 }
 
 /** The maximum number of rows in the fault table. result.json lists every fault. */
@@ -170,7 +185,7 @@ export function appHeadline(result: AppResult): string {
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
   if (status === "unknown") return `Not tested: ${listPropertyNamesInState("not tested", properties)}.`;
-  if (result.worker) return workerHeadline(result.worker);
+  if (isOnlyStepped(result)) return workerHeadline(result.worker!);
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;
@@ -198,7 +213,7 @@ export function appHeadline(result: AppResult): string {
   if (
     crashes.length > 0 &&
     !result.redelivery?.counterexample &&
-    findings.every(({ trial }) => trial === result.trials?.at(-1)?.id)
+    findings.every(({ trial, fault }) => fault === "worker-kill" && result.trials?.[trial!]?.round === 0)
   )
     return crashes[0]!.kind
       ? `A crash of ${crashes[0]!.kind === "child process" ? "the job's child process" : "a worker with several jobs"} causes a failure.`

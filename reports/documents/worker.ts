@@ -1,6 +1,6 @@
 // The parts of a report that only the worker test has: what one job did, and a row for each situation.
 import { groupBy } from "../../harness/core/collections.ts";
-import type { AppResult, WorkerTest } from "../../harness/results/app-schema.ts";
+import { type AppResult, isOnlyStepped, type WorkerTest } from "../../harness/results/app-schema.ts";
 import type { ReportDocument, ReportTable, TableCell } from "../document.ts";
 import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 
@@ -35,17 +35,15 @@ function showOutcome({ state, outcome }: WorkerTest["rows"][number]): TableCell 
   return text === "" ? state : `${state}: ${text}`;
 }
 
-/** Replaces the tables of trials and steps with the rows. The steps remain in the report. */
-export function addWorkerRows(
-  document: ReportDocument,
-  { limits = [], status }: AppResult,
-  { job, rows }: WorkerTest,
-): ReportDocument {
+/** Puts the table of situations first. If the run had no timed trial, the terminal shows nothing else. */
+export function addWorkerRows(document: ReportDocument, result: AppResult, { job, rows }: WorkerTest): ReportDocument {
+  const { limits = [], status } = result;
   const table: ReportTable = {
     head: ["Situation", "The job's effect"],
     align: "ll",
     rows: rows.map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
   };
+  if (!isOnlyStepped(result)) return { ...document, figures: table };
   const notes = [
     ...limits.map(({ message }) => `Not guaranteed: ${message}`),
     `Not tested: ${rows.length < ALL_ROWS ? "the faults that you skipped, " : ""}server outages, and effects in files. The report lists the rest.`,

@@ -1,4 +1,5 @@
 import { groupBy } from "../../harness/core/collections.ts";
+import { isOnlyStepped } from "../../harness/results/app-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeFindingKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
 import type { Limit, Property } from "../../harness/verdict/property.ts";
@@ -186,7 +187,7 @@ export const listPropertyNamesInState = (state: Property["state"], properties: r
 /** The assumptions on which a violation may rest. Those that name only other properties, or that help replicas to converge, do not. */
 export function listAssumptionsOfFailure(result: Result): Result["assumptions"] {
   // The worker test assumes only retries and idempotency keys, which favour the worker.
-  if (result.kind === "app" && result.worker) return [];
+  if (result.kind === "app" && isOnlyStepped(result)) return [];
   const { kind, assumptions = [], properties = [] } = result;
   const violated = properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : []));
   return assumptions.filter(({ message }) =>

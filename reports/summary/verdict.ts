@@ -1,3 +1,4 @@
+import { isOnlyStepped } from "../../harness/results/app-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { formatDefectTitle } from "../defects/defect.ts";
 import { listDefects } from "../defects/list.ts";
@@ -60,7 +61,7 @@ function speakByKind(result: Result): VerdictWording {
       return {
         word: undefined,
         headline: appHeadline(result),
-        reason: result.worker && result.status === "passed" ? undefined : reason,
+        reason: isOnlyStepped(result) && result.status === "passed" ? undefined : reason,
         fix: result.help ?? undefined,
       };
     case "lock":

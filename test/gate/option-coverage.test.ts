@@ -94,7 +94,7 @@ describe("harness app", () => {
 
   test("reports that provider faults are skipped when --effect is given", async () => {
     expect((await plan({ effect: "" })).tests).toContain("provider-error");
-    expect((await plan({})).skippedTests).toContainEqual(expect.stringMatching(/^provider faults /));
+    expect((await plan({})).skippedTests).toContainEqual(expect.stringMatching(/^provider-error .*--network private/));
   });
 });
 

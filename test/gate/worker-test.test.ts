@@ -41,7 +41,7 @@ test("a finding points to the original TypeScript line even if the worker's load
 
 test.each([
   ["plain picky", /failed without any fault: Cannot read.*services: \{ "mail\.example"/],
-  ["plain mongo", /uses MongoDB.*--effect-command/],
+  ["plain mongo", /uses MongoDB/],
   ["named http", /named "mail".*--job-name.* completed 1/],
 ])(
   "harness app is UNKNOWN, with the reason, if the first job of the worker '%s' fails without faults",
@@ -73,7 +73,7 @@ test("workers that listen on no port may share a fixed PORT", async () => {
 
 test.each([
   [["--network", "host"], "could reach your real providers"],
-  [["--only-faults", "provider-error", "--effect", "sent (.)"], "works only in the worker test"],
+  [["--only-faults", "provider-error", "--never", "FATAL", "--network", "host"], "it needs stubs"],
 ])("harness app rejects the options %j for a worker that calls external providers", async (options, reason) => {
   const { exitCode, text } = await runMailer("plain", ...options);
   expect(text).toContain(reason);

@@ -2,6 +2,7 @@ import { randomInt } from "node:crypto";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
+import { isStubbedByDefault } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { CommandRequestContext } from "../request.ts";
@@ -9,7 +10,6 @@ import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./co
 import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
 import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
-import { planRedelivery, planWorkerTest } from "./redelivery-plan.ts";
 import type { AppOptions, ValidatedAppCommand } from "./request.ts";
 
 /**
@@ -29,9 +29,7 @@ export async function validateAppOptions(
   const mode = chooseAppRunMode(given);
   const options = applyDefaults(
     resolved,
-    planRedelivery(resolved.values, mode) === "alone" || planWorkerTest(resolved.values, mode)
-      ? REUSED_PROCESSES_MODE
-      : mode,
+    mode.runner === "trials" && isStubbedByDefault(resolved.values) ? REUSED_PROCESSES_MODE : mode,
   );
   const { values } = options;
   const seed = values.seed ?? randomInt(2 ** 32);

@@ -3,7 +3,8 @@
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import type { appOptions } from "../../jobs/options.ts";
-import { type AppPlan, listCommands, listRoles } from "../../service/plan.ts";
+import { hasOwnCheck } from "../../jobs/plan-situations.ts";
+import { type AppPlan, listCommands, listRoles, listSteppedFaults } from "../../service/plan.ts";
 import { type AppRunMode, modeRejectsOption } from "./modes.ts";
 
 export type AppOptionValues = OptionValues<typeof appOptions>;
@@ -36,7 +37,7 @@ const joinWithOr = (words: readonly string[]): string =>
 /** Rejects `harness app` options that conflict, or that lack an option on which they depend. @throws UsageError */
 export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, http } = plan;
-  const stepsThroughJob = plan.redelivery || plan.killsAtEachStep || plan.workerFaults;
+  const stepsThroughJob = listSteppedFaults(plan).length > 0;
   /** Suggests adding one of the `wanted` options, or removing the option that depends on them. */
   const advise = (wanted: readonly Key[], needy: Key) => {
     const addable = listCompatibleFlags(wanted, values, mode);
@@ -76,8 +77,8 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
         ] as const,
     ),
     [
-      plan.workerFaults && values.network === "host",
-      "With --network host, the worker test could reach your real providers. Leave out --network, or name the job's effect with --effect to run without stubs.",
+      stepsThroughJob && plan.redelivery !== "alone" && !plan.hasStubs && !hasOwnCheck(values),
+      "With --network host, the worker test could reach your real providers. Leave out --network.",
     ],
     [
       values.http && values.request === undefined && values.start === undefined,
@@ -86,28 +87,28 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
     [
       !effects &&
         mode.work === "jobs" &&
-        plan.redelivery !== "alone" &&
-        !plan.workerFaults &&
+        !stepsThroughJob &&
+        !findsOwnEffects(plan) &&
         values.guarantee !== "exactly-once",
       `--guarantee needs a way to see which jobs were done. ${advise(EFFECT_OPTIONS, "guarantee")}`,
     ],
     [
-      mode.work === "jobs" && values.scenario !== undefined && !stepsThroughJob,
-      "In a test of jobs, --scenario applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --scenario.",
-    ],
-    [
       mode.work === "jobs" && values.backgroundWithin !== undefined && !stepsThroughJob,
-      "In a test of jobs, --background-within applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --background-within.",
+      "In a test of jobs, --background-within applies only to the faults that step through one job. This run has none of them. Remove --background-within.",
     ],
   ];
   for (const [isBroken, message] of rules) if (isBroken) throw invalidOptionsError(message);
   requireProperty(values, plan, mode);
 }
 
+/** Whether the run has stubs, and jobs whose calls it can observe there. */
+const findsOwnEffects = ({ hasStubs, work }: AppPlan): boolean =>
+  hasStubs === true && (work.from === "bullmq" || "command" in work);
+
 function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  if (plan.redelivery === "alone" || plan.workerFaults) return;
+  if (plan.redelivery === "alone" || findsOwnEffects(plan)) return;
   const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
   if (misplaced)
     throw new UsageError(
@@ -121,7 +122,6 @@ function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMod
   const sentences = [
     "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'.",
     `If a file, a database or an HTTP request shows that a job was done, use ${joinWithOr(listCompatibleFlags(EFFECT_OPTIONS.slice(1), values, mode))}.`,
-    ...(plan.redelivery ? ["To test only whether a job is idempotent, add --only-faults redeliver."] : []),
     ...(others.length > 0 ? [`Or specify another check with ${joinWithOr(others)}.`] : []),
   ];
   throw new UsageError(sentences.join(" "), { code: "NO_EFFECT" });

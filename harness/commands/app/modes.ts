@@ -2,8 +2,8 @@
 // docs/reference/commands.md all use this table.
 
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../jobs/default-faults.ts";
 import type { appOptions } from "../../jobs/options.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "../../jobs/situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { listScenarioFaults } from "../../races/search/faults.ts";
 
@@ -92,9 +92,9 @@ const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin",
 const IGNORED_BY_ACTIONS = ["data", "jobs", "rate", "assume"] as const;
 
 const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch?.some((part) => parts.includes(part)));
+  DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch?.some((part) => parts.includes(part)));
 
-const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch);
+const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch);
 const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
 
 /**

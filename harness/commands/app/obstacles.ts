@@ -3,9 +3,9 @@
 import { resolve } from "node:path";
 import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../jobs/default-faults.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../jobs/outages/ticks.ts";
+import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../jobs/situations.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
 import { explainFixedClock } from "../../service/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../service/plan.ts";

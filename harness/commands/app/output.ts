@@ -4,9 +4,10 @@ import { HarnessError } from "../../core/errors.ts";
 import type { RunFolder } from "../../results/store.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
-export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string, subfolder = ""): void {
+export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
   if (!(error instanceof HarnessError)) return;
-  const kept = moveOutput(folder.path, subfolder);
+  // The first job has a folder of its own, and its output tells most if no other test has begun.
+  const kept = moveOutput(folder.path, "") ?? moveOutput(folder.path, "redeliver");
   if (kept) error.message += `\nThe whole output of the program is in ${relative(cwd, kept)}.`;
   folder.discard();
 }

@@ -1,8 +1,9 @@
 import { isSetByUser } from "../../core/config/option.ts";
+import { isFaultRequested, listSkippedTests } from "../../jobs/plan-situations.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
-import { PROVIDER_FAULTS } from "../../service/plan.ts";
+import { type AppPlan, listSteppedFaults } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import { type NetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { CommandRequestContext } from "../request.ts";
@@ -11,9 +12,7 @@ import type { SimulationRequest } from "../simulation/request.ts";
 import { validateAppOptions } from "./check.ts";
 import { listIgnoredFlags } from "./describe-modes.ts";
 import type { AppRunMode } from "./modes.ts";
-import { REDELIVER_FAULT } from "./redelivery-plan.ts";
 import { type AppOptions, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
-import { listSkippedAppTests } from "./skipped-tests.ts";
 
 export interface PreparedAppRun extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
@@ -23,9 +22,9 @@ export interface PreparedAppRun extends PreparedRun {
 const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedAppRun>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
-    if (app.plan.workerFaults) return await prepareWorkerTest(app);
     const request = await makeAppRequest(app);
-    if (app.plan.redelivery) request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
+    if (app.plan.redelivery || needsFirstJob(app.plan))
+      request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
     const { avoidRedisPortConflict } = await import("./shared-port.ts");
     return {
       request,
@@ -33,7 +32,7 @@ const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promis
       record: (io) =>
         avoidRedisPortConflict(app, io, (isPrivate) =>
           runWithOptionalNetworkIsolation("app", request, io, {
-            ...readNeeds(app),
+            ...readNeeds(app, app.plan.hasStubs),
             isPrivate,
             redis: request,
             movesClock: true,
@@ -61,23 +60,14 @@ export async function prepareAppRun(
   return await RUNNERS[app.mode.runner](app);
 }
 
-async function prepareWorkerTest(app: ValidatedAppCommand): Promise<PreparedAppRun> {
-  const { makeWorkerRedeliveryRequest } = await import("./warm-request.ts");
-  const request = { ...(await makeAppRequest(app)), redelivery: await makeWorkerRedeliveryRequest(app) };
-  return {
-    request,
-    planText: () => formatPlan(app),
-    record: (io) =>
-      runWithOptionalNetworkIsolation("worker", request, io, {
-        ...readNeeds(app, true),
-        redis: request,
-        movesClock: true,
-      }),
-  };
+/** Whether one job must run first, to show what its effects are. Without stubs, an effect option already says that. */
+function needsFirstJob(plan: AppPlan): boolean {
+  const { effects, hasStubs, scenario } = plan;
+  return listSteppedFaults(plan).length > 0 && (!effects || hasStubs === true || scenario !== undefined);
 }
 
 function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): PreparedAppRun {
-  const leftOut = [...listSkippedAppTests(app.options.values, app.mode, app.plan), ...(search.leftOut ?? [])];
+  const leftOut = [...listSkippedTests(app.options.values, app.plan, app.mode.isVirtual), ...(search.leftOut ?? [])];
   const request = { ...search, leftOut };
   return {
     request,
@@ -99,21 +89,16 @@ const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm
 /** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults, ignored flags and skipped tests. */
 function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: object = {}): string {
   const { schema, kind, ...rest } = plan;
-  const { network, faults, onlyFaults, skipFaults } = options.values;
-  const isWanted = (name: AppRunMode["faults"][number]) =>
-    (name !== REDELIVER_FAULT || mode.work === "actions" || plan.redelivery !== undefined) &&
-    !PROVIDER_FAULTS.some((fault) => fault === name) &&
-    faults.length === 0 &&
-    !skipFaults.includes(name) &&
-    (onlyFaults.length === 0 || onlyFaults.includes(name));
   return serializePlan({
     schema,
     kind,
     mode: mode.name,
-    network,
-    possibleFaults: plan.workerFaults ?? mode.faults.filter(isWanted),
+    network: options.values.network,
+    possibleFaults:
+      plan.situations?.flatMap(({ fault, runs }) => (runs.length > 0 ? fault : [])) ??
+      mode.faults.filter((fault) => isFaultRequested(options.values, fault)),
     ignoredFlags: listIgnoredFlags(mode, options.origins),
-    skippedTests: listSkippedAppTests(options.values, mode, plan),
+    skippedTests: listSkippedTests(options.values, plan, mode.isVirtual),
     ...rest,
     ...ofRunner,
   });

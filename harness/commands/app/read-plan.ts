@@ -1,11 +1,11 @@
 import { z } from "zod";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../jobs/infer/guess.ts";
+import { planSituations } from "../../jobs/plan-situations.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../service/plan.ts";
 import { parseTimetable } from "../../service/timetable.ts";
 import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
-import { planRedelivery, planWorkerTest, shouldKillAtEachJobStep } from "./redelivery-plan.ts";
 
 /**
  * Parses the option values into a plan. `rejectConflictingOptions` validates their combination.
@@ -35,9 +35,7 @@ export function buildAppPlanFromOptions(
     tests: values.tests,
     backgroundWithinMs: values.backgroundWithin,
     http: values.http || values.request !== undefined || mode.work === "actions",
-    redelivery: planRedelivery(values, mode),
-    killsAtEachStep: mode.runner === "trials" ? shouldKillAtEachJobStep(values) : undefined,
-    workerFaults: planWorkerTest(values, mode),
+    ...(mode.runner === "trials" && planSituations(values)),
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,

@@ -2,18 +2,19 @@ import { type ResolvedOptions, shellCommand } from "../../core/config/option.ts"
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { appOptions } from "../../jobs/options.ts";
+import type { ExperimentOptions } from "../../jobs/outages/experiment.ts";
 import { expandAppFaults, makeFaultContext } from "../../jobs/outages/fault-language.ts";
+import { listSkippedTests } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
+import type { AppResult } from "../../results/app-schema.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { readFaultOptions } from "../lock/request.ts";
-import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
+import type { SimulationRequest } from "../simulation/request.ts";
 import type { AppRunMode } from "./modes.ts";
-import { REDELIVER_FAULT } from "./redelivery-plan.ts";
-import type { AppRequest } from "./run.ts";
-import { listSkippedAppTests } from "./skipped-tests.ts";
 import type { StoredAppArguments } from "./stored-options.ts";
 
 export const appOptionTable = { ...appOptions, ...virtualOptions, ...knownFindingsOptions, ...commonOptions } as const;
@@ -28,6 +29,23 @@ export interface ValidatedAppCommand {
   command: readonly string[];
   context: CommandRequestContext;
   plan: AppPlan & { given: StoredAppArguments };
+}
+
+/** The checked options of `harness app`. */
+export interface AppRequest
+  extends ResolvedCommandOptions,
+    Pick<
+      ExperimentOptions,
+      "plan" | "given" | "skipped" | "only" | "bail" | "topology" | "primaryName" | "externalServer" | "listen"
+    > {
+  replayAll: AppResult["replayAll"];
+  /** The request for the search that runs the first job, and delivers it twice. */
+  redelivery?: SimulationRequest | undefined;
+  /** The faults that the options rule out, each with its reason. */
+  leftOut: string[];
+  showOutput: boolean;
+  postgres?: string | undefined;
+  redisBin?: string | undefined;
 }
 
 /** Formats the ` -- PROGRAM ARGS` suffix of a command line. */
@@ -79,8 +97,10 @@ export async function makeAppRequest({
         }
       : undefined,
     skipped: values.skipFaults,
-    only: values.onlyFaults.filter((name) => name !== REDELIVER_FAULT),
-    leftOut: listSkippedAppTests(values, mode, plan),
+    only: values.onlyFaults.filter((name) =>
+      plan.situations!.some((one) => one.fault === name && one.runs.includes("timed")),
+    ),
+    leftOut: listSkippedTests(values, plan, mode.isVirtual),
     bail: values.bail,
     topology,
     primaryName: values.sentinelName,

@@ -40,7 +40,7 @@ export interface AppTestEnvironmentOptions {
   topology: string;
   listen: number | undefined;
   externalServer: RedisNodeAddress | undefined;
-  /** True: Node processes may connect only to this machine. */
+  /** True: Node processes may connect only to this machine. By default, that stands in for the private network of a run with stubs. */
   refusesOutside?: boolean;
   /** Whether the run needs a fake wall clock that can be fast-forwarded. */
   movesClock?: boolean;
@@ -84,7 +84,7 @@ export async function openAppTestEnvironment(
   run: Owner,
   io: CommandIo,
 ): Promise<AppTestEnvironment> {
-  const { plan, postgres, externalServer, refusesOutside } = wanted;
+  const { plan, postgres, externalServer, refusesOutside = plan.hasStubs === true && !isInPrivateNetwork() } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer
     ? [externalServer.path ?? normalizeHostPort(externalServer.host, externalServer.port)]

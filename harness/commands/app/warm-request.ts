@@ -1,7 +1,7 @@
+import { hasOwnCheck, isFaultRequested, REDELIVER_FAULT } from "../../jobs/plan-situations.ts";
 import { chooseJobOptions } from "../../service/queues/job-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
-import { isRedeliveryTestRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";
 import type { ValidatedAppCommand } from "./request.ts";
 import { makeAppFaultSearchRequest } from "./search-request.ts";
 
@@ -14,43 +14,35 @@ export async function makeReusedProcessRequest(app: ValidatedAppCommand): Promis
       redisBin: resolveOptionPath(values.redisBin, origins.redisBin, app.context),
       showOutput: values.showOutput,
       namedFaults: values.onlyFaults,
-      redelivers: isRedeliveryTestRequested(values),
+      redelivers: isFaultRequested(values, REDELIVER_FAULT),
     },
   };
 }
 
-/** The time limit of the redelivery search, unless `--only-faults` names that fault. */
+/** The time limit of a redelivery search that shares its run with the timed trials, unless `--only-faults` names that fault. */
 const MAX_SEARCH_MS = 120_000;
 
-/** Builds the request for the redelivery search, which precedes the timed trials. */
+/** Builds the request for the first part of a test of jobs, which runs one job and redelivers it. */
 export async function makeRedeliveryRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
-  const request = await makeReusedProcessRequest(app);
-  const isNamed = app.options.values.onlyFaults.includes(REDELIVER_FAULT);
+  const { plan, options } = app;
+  // Store the job's options, because a counterexample is replayed without this run's defaults.
+  const jobOptions = chooseJobOptions(plan);
+  const stored = { ...plan.given.options, ...(jobOptions && { jobOptions: [JSON.stringify(jobOptions)] }) };
+  const request = await makeReusedProcessRequest({
+    ...app,
+    plan: { ...plan, given: { ...plan.given, options: stored } },
+  });
+  const named = hasOwnCheck(options.values) ? options.values.onlyFaults : [];
+  // Naming the fault fails a job that is not idempotent in any queue. With an effect option, a crash shows whether the queue redelivers.
+  const namedFaults = plan.effects ? named : [REDELIVER_FAULT, ...named];
+  const hasTimeLimit = hasOwnCheck(options.values) && !named.includes(REDELIVER_FAULT);
   return {
     ...request,
     // The redelivery test is nested in a `harness app` run, which handles the reports, the plan and the known findings.
     reporters: [],
     plan: undefined,
     accepted: [],
-    search: { ...request.search, ...(!isNamed && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
-    warm: { ...request.warm, isBeforeTrials: true },
-  };
-}
-
-/** Builds the request for the worker test's first part, which runs one job and redelivers it. */
-export async function makeWorkerRedeliveryRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
-  const { given } = app.plan;
-  // Store the job's options, because a counterexample is replayed without the worker test's defaults.
-  const jobOptions = chooseJobOptions(app.plan);
-  const options = { ...given.options, ...(jobOptions && { jobOptions: [JSON.stringify(jobOptions)] }) };
-  const values: typeof app.options.values = { ...app.options.values, onlyFaults: [REDELIVER_FAULT] };
-  const request = await makeRedeliveryRequest({
-    ...app,
-    options: { ...app.options, values },
-    plan: { ...app.plan, given: { ...given, options } },
-  });
-  return {
-    ...request,
-    warm: { ...request.warm, isBeforeTrials: false, redelivers: isRedeliveryTestRequested(app.options.values) },
+    search: { ...request.search, ...(hasTimeLimit && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
+    warm: { ...request.warm, namedFaults, redelivers: plan.redelivery !== undefined, usesRealHosts: !plan.hasStubs },
   };
 }

@@ -4,7 +4,6 @@
 import { join } from "node:path";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
-import { invalidOptionsError } from "../../core/errors.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { chooseExtraPort } from "../../jobs/outages/servers.ts";
 import { UntestableJob } from "../../jobs/stepped/source/first-run.ts";
@@ -28,15 +27,12 @@ import { openAppTestEnvironment } from "./surroundings.ts";
 import { parseServiceOptions } from "./virtual/read-options.ts";
 import { mustBlockExternalHosts } from "./warm-network.ts";
 
-export const STUBS_UNSUPPORTED_MESSAGE =
-  "The stubs in the --scenario file do not work in the timed trials, which would call your real providers. Leave out the effect option and other checks to get the worker test, add --only-faults redeliver, or remove `services` from the file.";
-
 /** Options for a run on reused processes. Counterexample files do not store these options. */
 export interface ReusedProcessOptions extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** True if other faults are tested after this redelivery search. Those tests do not support stubs of third-party services. */
-  isBeforeTrials?: boolean | undefined;
+  /** True in a test of jobs whose other faults reach the real outside hosts too. That test warns of them itself. */
+  usesRealHosts?: boolean | undefined;
   /** Set if the search is part of a larger run, which owns the folder. Receives what the job did without any fault, or why it cannot be tested. */
   onFirstRun?(outcome: JobSummary | UntestableJob): void;
 }
@@ -125,7 +121,7 @@ export function replayOnReusedProcesses(
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials, onFirstRun }: ReusedProcessContext,
+  { simulation, run, io, redisBin, showOutput, network, usesRealHosts, onFirstRun }: ReusedProcessContext,
   {
     replayed,
     scenario,
@@ -146,8 +142,7 @@ async function withRunner<Result>(
   const { plan } = parseServiceOptions(service, cwd, { isVirtual: false });
   // A worker with a hard-coded port 6379 must reach the test's Redis, not the user's.
   const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
-  // Do not block outside connections if tests of other faults follow, because those run the same jobs without that protection.
-  const refusesOutside = !isBeforeTrials && (await mustBlockExternalHosts(network ?? stored, plan, io));
+  const refusesOutside = !usesRealHosts && (await mustBlockExternalHosts(network ?? stored, plan, io));
   const wanted = {
     plan,
     listen,
@@ -161,9 +156,8 @@ async function withRunner<Result>(
     plan.tests === undefined ? undefined : await RecordedRequestSource.open(plan.tests, plan.scenario, cwd, tell);
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
-  const hasDefaultStubs = !isBeforeTrials && (refusesOutside || isInPrivateNetwork());
+  const hasDefaultStubs = !usesRealHosts && (refusesOutside || isInPrivateNetwork());
   const job = plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario));
-  if (job?.hosts.length && isBeforeTrials) throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new RealTimeRunner(source, {
     ...{ ...own, plan, cwd, signal, listen, tell },

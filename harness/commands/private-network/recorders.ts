@@ -1,4 +1,4 @@
-import type { AppRequest } from "../app/run.ts";
+import type { AppRequest } from "../app/request.ts";
 import type { CommandIo } from "../io.ts";
 import type { ReplayRequest } from "../simulation/replay.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
@@ -9,8 +9,6 @@ import type { SimulationRequest } from "../simulation/request.ts";
  */
 export const privateNetworkRunners = {
   app: async (request: AppRequest, io: CommandIo) => (await import("../app/run.ts")).recordAppRun(request, io),
-  worker: async (request: AppRequest, io: CommandIo) =>
-    (await import("../app/worker-test.ts")).recordWorkerTest(request, io),
   simulation: async (request: SimulationRequest, io: CommandIo) =>
     (await import("../simulation/run.ts")).recordSimulationRun(request, io),
   counterexample: async (request: ReplayRequest, io: CommandIo) =>

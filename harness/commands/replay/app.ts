@@ -4,13 +4,13 @@ import { type ResolvedOptions, resolveOptions } from "../../core/config/option.t
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { appOptions } from "../../jobs/options.ts";
+import { REDELIVER_FAULT, SKIP_PER_STEP_KILLS_ASSUMPTION } from "../../jobs/plan-situations.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { type AppPlan, appPlanSchema } from "../../service/plan.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
 import { chooseAppRunMode } from "../app/modes.ts";
 import { prepareAppRun } from "../app/prepare.ts";
-import { REDELIVER_FAULT, SKIP_PER_STEP_KILLS_ASSUMPTION } from "../app/redelivery-plan.ts";
 import { appOptionTable } from "../app/request.ts";
 import type { StoredAppArguments } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -57,13 +57,13 @@ export async function prepareAppReplay(
   return await prepareAppRun(resolved, given.command, context);
 }
 
-/** Disables the kill-at-each-step test when replaying a plan from before 0.6, which killed workers only at planned times. */
-function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }: StoredAppArguments): Texts {
-  const hasJobs = effects && (work.from === "bullmq" || "command" in work);
+/** Keeps the timed kills of a plan that had no others: any plan before 0.6, and one without an effect option before 0.10. */
+function keepTimedKills(plan: AppPlan, { options }: StoredAppArguments): Texts {
+  const { killsAtEachStep, effects, work, situations, workerFaults, redelivery } = plan;
+  const hasJobs = work.from === "bullmq" || "command" in work;
   const mayBeStepped = hasJobs && !options.faults?.length && chooseAppRunMode(options).runner === "trials";
-  return mayBeStepped && killsAtEachStep === undefined
-    ? { assume: [...(options.assume ?? []), SKIP_PER_STEP_KILLS_ASSUMPTION] }
-    : {};
+  const wasTimed = effects ? killsAtEachStep === undefined : !situations && !workerFaults && redelivery !== "alone";
+  return mayBeStepped && wasTimed ? { assume: [...(options.assume ?? []), SKIP_PER_STEP_KILLS_ASSUMPTION] } : {};
 }
 
 /** Skips the `redeliver` fault when replaying a 0.4 plan, which predates it. The fault would shift the job ids. */

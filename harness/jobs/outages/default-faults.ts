@@ -8,8 +8,8 @@ import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../service/plan.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../service/timetable.ts";
-import { getFaultSettings } from "../default-faults.ts";
 import { mayHaveEffects, type Profile, takesJobs } from "../infer/profile.ts";
+import { getSituation } from "../situations.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { TargetedFault } from "./fault-points.ts";
 import { isSentinelOrCluster } from "./servers.ts";
@@ -58,7 +58,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
         ...roles.flatMap((role) => listWorkerTrials(role, context)),
         ...listServerTrials(context),
       ];
-  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && getFaultSettings(fault).isRedisOnly));
+  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && getSituation(fault).isRedisOnly));
   const isWanted = (fault: string) =>
     !(fault === "worker-kill" && context.hasTestedKills) &&
     (only.length === 0 || only.includes(fault)) &&
@@ -66,9 +66,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
     !skipped.includes(fault.split("(")[0]!);
   const wanted = all
     .filter(({ fault }) => isWanted(fault))
-    .map((trial) =>
-      only.length === 0 && getFaultSettings(trial.fault).isRare ? { ...trial, tolerated: true } : trial,
-    );
+    .map((trial) => (only.length === 0 && getSituation(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");

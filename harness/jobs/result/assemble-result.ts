@@ -1,4 +1,3 @@
-import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { shellQuote } from "../../core/config/option.ts";
@@ -17,7 +16,6 @@ import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
 import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
-import { keepWorstResultPerProperty, reportCrashSteps } from "./crash-steps.ts";
 import { describeToleratedFailures, explainFailure, findSuggestedFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 import { faultOutcomes, makeTrialRow } from "./trial-rows.ts";
@@ -29,24 +27,17 @@ interface ResultInput {
   plan: AppPlan;
   armRounds: readonly ArmRound[];
   /** The result's metadata, such as its id and command line, which cannot be derived from the events. `interrupted` says why the run was interrupted. */
-  meta: Pick<
-    AppResult,
-    RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
-  > & {
+  meta: Pick<AppResult, RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut"> & {
     interrupted?: string | undefined;
-    /** Why the first job failed without any fault. Nothing else is then tested. */
-    jobFailure?: string | undefined;
   };
 }
-
-export const FIRST_JOB_PROPERTY = "the job";
 
 const FAKE_CLOCK_LIMITATION_NOTE =
   "the time between cron ticks, and whether a process still works at its next tick (the run advanced the clocks, and started new workers for each tick)";
 
-/** Computes the result of `harness app` from the run's configuration and event log. This is a pure function. */
+/** Computes the result of the timed trials from the run's configuration and event log. This is a pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppResult {
-  const { interrupted, jobFailure, ...envelope } = meta;
+  const { interrupted, ...envelope } = meta;
   const rounds = parseRounds(plan, armRounds);
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
@@ -55,15 +46,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
   // List the failures in the user's own code before known defects of the queue library.
   const rank = (harm: Failure) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
-  const crashes =
-    meta.crashSteps &&
-    reportCrashSteps(
-      plan,
-      meta.crashSteps,
-      record.trials.length,
-      makeRerunCommand([{ fault: "worker-kill" }], record, meta),
-    );
-  const timedFindings = violations.map((harm) => {
+  const findings = violations.map((harm) => {
     const { suspects, evidence, ...explained } = explainFailure(harm, record);
     return {
       ...explained,
@@ -76,29 +59,20 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
       evidence: evidence.map((event) => ({ ...event })),
     };
   });
-  const findings = [...(crashes?.findings ?? []), ...timedFindings];
-  const ofTrials = keepWorstResultPerProperty([...verdict.properties, ...(crashes?.properties ?? [])]).map(
-    (property): Property => {
-      if (property.state !== "violated") return property;
-      const own = findings.filter((finding) => finding.property === property.name);
-      const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
-      const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(findingTag))] };
-      return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
-    },
-  );
-  const ofRedelivery = meta.redelivery?.properties?.filter(({ name }) => name === IDEMPOTENT) ?? [];
-  const properties: Property[] = [
-    ...(jobFailure ? [{ name: FIRST_JOB_PROPERTY, state: "not tested" as const, message: jobFailure }] : ofTrials),
-    ...ofRedelivery,
-  ];
+  const properties = verdict.properties.map((property): Property => {
+    if (property.state !== "violated") return property;
+    const own = findings.filter((finding) => finding.property === property.name);
+    const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
+    const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(findingTag))] };
+    return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
+  });
   const excused = groupBy(
     harms.filter(({ excuse }) => excuse),
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,
   );
   const trials = record.trials.map((trial) => makeTrialRow(trial, record, harms));
-  if (crashes) trials.push(crashes.row);
   const locks = readLocks(plan, record.rounds);
-  const jobs = countJobs(record, crashes?.row);
+  const jobs = countJobs(record);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const notTested = hasMovedClocks ? [FAKE_CLOCK_LIMITATION_NOTE] : listFaultsOutsideJobs(record);
@@ -107,12 +81,8 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
   const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejectedRequests(record.rounds[0]!) : [])];
-  const redeliveryHarm = ofRedelivery.flatMap((one) => (one.state === "violated" ? one.message : [])).join(" ");
   const reason =
-    joinFirstMessagePerCheck(findings) ||
-    redeliveryHarm ||
-    inconclusiveReasons.join(" ") ||
-    describePassingRun(record, trials, jobs);
+    joinFirstMessagePerCheck(findings) || inconclusiveReasons.join(" ") || describePassingRun(record, trials, jobs);
   return {
     schema: "harness.result/1",
     kind: "app",
@@ -129,17 +99,13 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     jobs,
     trials,
     assumptions: assumptions.length > 0 ? assumptions : undefined,
-    limits: [
-      ...(crashes?.limits ?? []),
-      ...[...excused.values()].map((same) => ({
-        property: same[0]!.property,
-        message: describeToleratedFailures(same, record),
-      })),
-      ...(meta.redelivery?.limits ?? []),
-    ],
+    limits: [...excused.values()].map((same) => ({
+      property: same[0]!.property,
+      message: describeToleratedFailures(same, record),
+    })),
     outcomes: record.trials.flatMap((trial) => faultOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
-    help: crashes?.help ?? findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
+    help: findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
@@ -191,11 +157,8 @@ function makeRerunCommand(
   return replayAll.replace("harness app", () => `harness app ${flag}`);
 }
 
-/** Counts the finished, lost and duplicated jobs under faults, or in the fault-free run if there were none. Each tested crash point counts as one job. */
-function countJobs(
-  { ledger, trials, guarantee }: RunRecord,
-  crashes = { offered: 0, lost: 0, twice: 0 },
-): AppResult["jobs"] {
+/** Counts the finished, lost and duplicated jobs under faults, or in the fault-free run if there were none. */
+function countJobs({ ledger, trials, guarantee }: RunRecord): AppResult["jobs"] {
   const units = ledger.filter(({ trial }) => guarantee && (trial > 0 || trials.length === 1));
   const done = units.filter(({ effects }) => effects.length > 0);
   const undone = units.filter(isMissing);
@@ -204,12 +167,12 @@ function countJobs(
     return !isComplete || healing?.attempts.at(-1)?.waiting.length;
   }).length;
   return {
-    expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length + crashes.offered || null,
-    done: done.length + crashes.offered - crashes.lost,
-    twice: done.filter(isRepeated).length + crashes.twice,
-    most: done.reduce((most, unit) => Math.max(most, appliedEffects(unit).length), crashes.twice > 0 ? 2 : 0),
+    expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length || null,
+    done: done.length,
+    twice: done.filter(isRepeated).length,
+    most: done.reduce((most, unit) => Math.max(most, appliedEffects(unit).length), 0),
     harmless: done.reduce((sum, unit) => sum + unit.effects.length - appliedEffects(unit).length, 0),
-    lost: undone.length - unfinished + crashes.lost,
+    lost: undone.length - unfinished,
     unfinished,
   };
 }

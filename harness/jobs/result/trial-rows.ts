@@ -9,7 +9,7 @@ import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
 
 export function makeTrialRow(
   trial: RecordedTrial,
-  { ledger, trials }: RunRecord,
+  { ledger, trials, guarantee }: RunRecord,
   harms: readonly Failure[],
 ): FaultTrialOutcome {
   const { id, round, fault, role, missed, sharesWith } = trial;
@@ -30,6 +30,7 @@ export function makeTrialRow(
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
     lost: trial.isComplete ? units.filter(isMissing).length : 0,
     twice: units.filter(isRepeated).length,
+    isUncounted: guarantee ? undefined : true,
     // Report no recovery if any worker stayed stuck, even if the other workers finished all new jobs.
     recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ofRound),
     harm: own.some(({ excuse }) => !excuse) ? "violation" : own.length > 0 ? "limit" : undefined,

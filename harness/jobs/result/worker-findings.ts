@@ -1,11 +1,21 @@
-// Words the failures of the worker test. test/long/worker-test.test.ts applies each fix to a worker that has the defect.
+// Words the failures of a stepped job. test/long/worker-test.test.ts applies each fix to a worker that has the defect.
 
-import { type AppResult, type CrashStep, type ExtraCrashOutcome, isMailCall } from "../../results/app-schema.ts";
-import type { WorkerFault } from "../../service/plan.ts";
-import { FINDING_BY_OUTCOME, showValues, suggestFix, suggestIgnoring } from "./crash-steps.ts";
+import { formatNanoseconds } from "../../core/words.ts";
+import { type AppResult, type CrashStep, isMailCall } from "../../results/app-schema.ts";
+import type { AppPlan, WorkerFault } from "../../service/plan.ts";
+import { formatJobTitle, HARMS, type Harm } from "../findings.ts";
+import { getSituation } from "../situations.ts";
+import {
+  doubtLogLine,
+  explainCrashInQueue,
+  type FailedStep,
+  showValues,
+  suggestFix,
+  suggestIgnoring,
+} from "./crash-steps.ts";
+import { appFindingTexts } from "./finding-texts.ts";
 
 export type StagedFault = Exclude<WorkerFault, "redeliver">;
-type FailedStep = CrashStep & Partial<ExtraCrashOutcome>;
 
 const MAX_STEPS = 40;
 
@@ -22,13 +32,10 @@ const SIDEKIQ_FETCH =
   "Sidekiq's default fetch removes a job from Redis before it runs, so no job code can prevent this.";
 
 function describeCause(fault: StagedFault, { after, kind }: FailedStep): string {
-  if (fault === "worker-terminate") return "its worker gets SIGTERM";
   if (fault === "provider-error")
     return isMailCall(after) ? "the mail server answers 451 once" : "the provider answers 503 once";
-  if (fault === "provider-reply-lost") return "the provider's reply is lost";
-  return kind === "child process"
-    ? "the child process that runs it is killed"
-    : `its worker crashes${kind ? " with several jobs" : ""}`;
+  if (kind === "child process") return "the child process that runs it is killed";
+  return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
 }
 
 function adviseOnRetries({ ending, timeline = [] }: FailedStep, library = ""): string {
@@ -66,11 +73,10 @@ function chooseFix(fault: StagedFault, step: FailedStep, library: string | undef
   if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
   if (fault !== "worker-kill" && (fault === "provider-error" || !affected.join().includes(after)))
     return 'Give each call its own idempotency key or "done" marker, so that a retry skips the calls that succeeded.';
-  const general = suggestFix({ steps: [step], library, sampledCommands: [] });
+  const general = suggestFix(step, library);
   if (kind || affected.every((subject) => subject.startsWith("the write"))) return general;
   if (isMissing) return adviseOnLoss(step, library) ?? general;
-  if (outcome !== "repeated" || step.differences?.length)
-    return suggestFix({ steps: [{ ...step, affected: [] }], sampledCommands: [] });
+  if (outcome !== "repeated" || step.differences?.length) return suggestFix({ ...step, affected: [] });
   return affected.join().includes('"mail to ')
     ? "SMTP has no idempotency key, so no worker can prevent this. Leave out --guarantee, or use a mail API that has one."
     : "Send an Idempotency-Key header that names the work, such as the order.";
@@ -92,10 +98,11 @@ function describeEnding({ ending }: FailedStep): string[] {
 export function explainWorkerFailure(
   fault: StagedFault,
   step: FailedStep,
-  library: string | undefined,
+  { plan, library, steps }: { plan: AppPlan; library: string | undefined; steps: readonly CrashStep[] },
 ): Pick<AppResult["findings"][number], "check" | "class" | "message" | "story"> {
-  const { outcome, affected = [], timeline = [], source } = step;
-  const { text, ...kind } = FINDING_BY_OUTCOME[outcome as keyof typeof FINDING_BY_OUTCOME];
+  const { outcome, affected = [], timeline = [], source, backAfterMs } = step;
+  const { text: _, ...kind } = HARMS[outcome as Harm];
+  const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
   const effects = affected.flatMap((subject) => /^the effect "(.*)"$/.exec(subject)?.[1] ?? []).join(", ");
   const ofQueue = blameQueue(fault, step, library);
   const notes = [
@@ -103,17 +110,25 @@ export function explainWorkerFailure(
     ...(outcome === "repeated" ? [] : describeEnding(step)),
     ...(outcome === "lost" ? [] : showValues(step)),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
-    ...(ofQueue ? [ofQueue] : []),
+    ...(outcome === "late" && backAfterMs !== undefined
+      ? [`A new worker ran the job within ${formatNanoseconds(backAfterMs * 1e6)}.`]
+      : []),
+    ...(ofQueue ? [ofQueue] : library && !isOwnEffect ? [] : explainCrashInQueue(plan, step, steps)),
+    ...doubtLogLine(plan, step, steps),
     ...suggestIgnoring(step),
   ];
   return {
     ...kind,
-    message: `A job ${text} if ${describeCause(fault, step)}.`,
+    message: `${formatJobTitle(outcome as Harm, describeCause(fault, step))}.`,
     story: {
       timeline: timeline.slice(0, MAX_STEPS),
       source,
       notes,
-      fix: ofQueue ? undefined : chooseFix(fault, step, library),
+      fix: ofQueue
+        ? undefined
+        : isOwnEffect
+          ? (suggestFix(step, library) ?? appFindingTexts[kind.class]?.fix)
+          : chooseFix(fault, step, library),
     },
   };
 }

@@ -1,4 +1,4 @@
-// Turns what the worker test observed into its rows, findings and verdict. This module does no I/O.
+// Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
 import {
@@ -10,15 +10,19 @@ import {
   type WorkerTest,
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
-import { type AppPlan, WORKER_FAULTS } from "../../service/plan.ts";
+import { type AppPlan, formatCheckFlag, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
 import { describeRetries } from "../../service/queues/job-options.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { FIRST_JOB_PROPERTY } from "./assemble-result.ts";
+import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
+import { getSituation } from "../situations.ts";
+import type { JobSummary } from "../stepped/source/source.ts";
 import { explainWorkerFailure, type StagedFault } from "./worker-findings.ts";
 
-export interface WorkerObservations extends Pick<AppResult, "redelivery" | "crashSteps">, Pick<WorkerTest, "job"> {
+export interface WorkerObservations extends Pick<AppResult, "redelivery" | "crashSteps"> {
+  /** What the first job did. Undefined if it had no visible effect, or if only the user's effect option observes it. */
+  job?: JobSummary | undefined;
   deliveries: Partial<Record<keyof typeof DELIVERIES, { isHarmful: boolean }>>;
   outcomes: Partial<Record<StagedFault, CrashStep[] | { obstacle: string }>>;
   /** The job's calls that carry an idempotency key. */
@@ -27,10 +31,13 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
   obstacle?: string | undefined;
+  /** True if the job fails without any fault. Nothing else is then tested. */
+  hasFailedAlone?: boolean;
 }
 
 type Row = WorkerTest["rows"][number];
 
+const FIRST_JOB_PROPERTY = "the job";
 const DELIVERIES = {
   afterwards: "delivered again after it finished",
   concurrently: "delivered to two workers concurrently",
@@ -65,7 +72,7 @@ function listDeliveryRows({ deliveries, redelivery }: WorkerObservations): Row[]
 }
 
 function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
-  const { calls } = seen.job!;
+  const { calls = [] } = seen.job ?? {};
   const points = seen.crashSteps?.steps ?? [];
   const situation = {
     "worker-kill": points.length > 0 ? `a crash at each of ${points.length} steps` : "a crash at each step",
@@ -74,7 +81,7 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
     "provider-reply-lost": "the provider's reply is lost",
   }[fault];
   const row = { fault, situation };
-  if (fault.startsWith("provider") && calls.length === 0)
+  if (getSituation(fault).needsStubs && seen.job?.calls.length === 0)
     return { ...row, state: "not applicable", outcome: "no outside call" };
   const steps = listSteps(seen, fault);
   const describe = (step: CrashStep) =>
@@ -85,21 +92,45 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
   return excused ? { ...row, state: "not guaranteed", outcome: describe(excused) } : { ...row, ...ONCE };
 }
 
-function explainUntested(seen: WorkerObservations, { fault, situation }: Row): string {
+/**
+ * Whether a row that could not run makes the verdict UNKNOWN. Otherwise the result names it as not tested, because the user's own check, or a
+ * timed trial, still decides something.
+ */
+export function isRequired(plan: AppPlan, seen: WorkerObservations, fault: string): boolean {
+  const { workerFaults, hasStubs, effects, check, never = [], given } = plan;
+  const { isTimed = true, needsStubs } = getSituation(fault);
+  if (workerFaults || (!isTimed && given?.options.onlyFaults?.join().includes(fault))) return true;
+  if (!hasStubs) return false;
+  if (effects) return needsStubs === true && Boolean(seen.job?.calls.length);
+  return seen.job !== undefined || (check === undefined && never.length === 0);
+}
+
+function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situation }: Row): string {
   const outcome = seen.outcomes[fault as StagedFault];
+  const ofRedelivery =
+    fault === "redeliver" && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
+  if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;
   if (!outcome) return seen.obstacle ?? `The run did not bring about this situation: ${situation}.`;
   if ("obstacle" in outcome) return `The fault ${fault} was not injected, because ${outcome.obstacle}.`;
-  return `After the fault ${fault}, the job was still stored at the end of the wait. Set a deadline with --recover-within 15m --only-faults ${WORKER_FAULTS.join(",")}.`;
+  const open = outcome.find((step) => step.outcome === "unknown");
+  if (open?.isLoggedLate) return LOGGED_LATE_MESSAGE;
+  const { fixedClockReason } = seen.crashSteps ?? {};
+  const clocks = fixedClockReason ? ` Holdfast could not advance the clocks, because ${fixedClockReason}.` : "";
+  // Naming the faults keeps `--recover-within` from adding the timed trials.
+  const faults =
+    plan.workerFaults && !plan.given?.options.onlyFaults ? ` --only-faults ${WORKER_FAULTS.join(",")}` : "";
+  return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with ${formatCheckFlag(plan, "--recover-within 15m")}${faults}.`;
 }
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {
   const excused = STAGED_FAULTS.flatMap((fault) => listSteps(seen, fault)).filter(({ excuse }) => excuse);
-  const messages = excused.flatMap(({ excuse, outcome, affected = [] }) => {
+  const messages = excused.flatMap(({ excuse, outcome, after, affected = [] }) => {
     if (excuse === "guarantee") return `A job can be ${outcome}, as --guarantee ${plan.guarantee} allows.`;
-    if (excuse === "library") return `A crash inside ${seen.library} can lose a job.`;
+    if (excuse === "library")
+      return `A job can be lost if its worker crashes after ${after}. The unsafe step is inside ${seen.library}, not in your code.`;
     return affected.map((subject) => {
       // An effect whose name varies between runs has no name in `subject`.
-      const calls = /"(.*)"/.exec(subject)?.slice(1) ?? seen.job!.calls;
+      const calls = /"(.*)"/.exec(subject)?.slice(1) ?? seen.job?.calls ?? [];
       return calls.every(isMailCall) ? REPEATED_MAIL : REPEATED_CALL;
     });
   });
@@ -134,86 +165,163 @@ function makeTrial(seen: WorkerObservations, { fault, state }: Row, id: number):
   };
 }
 
+type Finding = AppResult["findings"][number] & { property: string };
+
 function listProperties(
+  plan: AppPlan,
   seen: WorkerObservations,
   rows: readonly Row[],
-  findings: AppResult["findings"],
+  findings: readonly Finding[],
   name: string,
 ): Property[] {
-  if (!seen.job)
+  const counts = ({ fault, state }: Row) =>
+    state !== "not applicable" &&
+    (state !== "not tested" || listSteps(seen, fault as StagedFault).length > 0 || isRequired(plan, seen, fault));
+  const counted = rows.filter(counts);
+  if (seen.hasFailedAlone || (counted.length > 0 && !seen.job && !plan.effects))
     return [{ name: FIRST_JOB_PROPERTY, state: "not tested", message: seen.obstacle ?? "No job has finished." }];
-  const ofRedelivery =
-    seen.redelivery?.properties?.filter((one) => one.name === IDEMPOTENT || one.state !== "held") ?? [];
-  const applicable = rows.filter(({ state }) => state !== "not applicable");
-  const open = applicable.find(({ state }) => state === "not tested");
-  const faults = Object.fromEntries(applicable.map(({ situation, state }) => [situation, state !== "not tested"]));
+  const ofRedelivery = (
+    counted.some(({ fault }) => fault === "redeliver") ? (seen.redelivery?.properties ?? []) : []
+  ).filter((one) => one.name === IDEMPOTENT || (one.state !== "held" && plan.workerFaults));
+  if (counted.length === 0 && !plan.workerFaults) return ofRedelivery;
+  const open = counted.find(({ state }) => state === "not tested");
+  const faults = Object.fromEntries(counted.map(({ situation, state }) => [situation, state !== "not tested"]));
   // The coverage is a property of its own, so that accepting a finding cannot turn an untested fault into a pass.
   const coverage = decidePassedOrUntested(
     { name: findings.length > 0 ? "each fault" : name },
     { claim: "app: worker", evidence: { faults } },
-    () => open && explainUntested(seen, open),
+    () => open && explainUntested(plan, seen, open),
   );
-  if (findings.length === 0) return [...ofRedelivery, coverage];
-  return [
-    ...ofRedelivery,
-    { name, state: "violated", message: findings[0]!.message, findings: [...new Set(findings.map(findingTag))] },
-    coverage,
-  ];
+  const violated = [...groupBy(findings, ({ property }) => property)].map(
+    ([property, own]): Property => ({
+      name: property,
+      state: "violated",
+      message: own[0]!.message,
+      findings: [...new Set(own.map(findingTag))],
+    }),
+  );
+  return [...ofRedelivery, ...violated, coverage];
 }
 
-/** @param empty the result of a run without any trial */
-export function addWorkerTest(empty: AppResult, plan: AppPlan, seen: WorkerObservations): AppResult {
-  const { job, redelivery, crashSteps, library } = seen;
-  const planned = plan.workerFaults ?? [];
-  const property = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
-  const rows = job
-    ? planned.flatMap((fault) => (fault === "redeliver" ? listDeliveryRows(seen) : makeFaultRow(seen, fault)))
-    : [];
-  const trials = rows
-    .filter(({ fault, state }) => fault !== "redeliver" && state !== "not applicable")
-    .map((row, id) => makeTrial(seen, row, id));
-  const findings = STAGED_FAULTS.flatMap((fault) =>
-    [...groupBy(listSteps(seen, fault).filter(isCrashFailure), ({ outcome }) => outcome).values()].map(([step]) => ({
-      ...explainWorkerFailure(fault, step!, library),
-      ...{ arm: "app", count: 1, evidence: [], property, fault },
-      trial: trials.findIndex((trial) => trial.fault === fault),
-      // With `--recover-within`, only the user's own list of faults is sure to select the worker test.
-      replay:
-        plan.recoverWithinMs === undefined
-          ? empty.replayAll?.replace("harness app", `harness app --only-faults ${fault}`)
-          : empty.replay,
-    })),
+const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
+
+/** Merges properties with the same name, and keeps the worst state. "Not tested" beats a pass, because each kind of test covers other faults. */
+function mergeProperties(properties: readonly Property[]): Property[] {
+  return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
+    const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;
+    if (same.length === 1 || worst.state === "not tested") return worst;
+    if (worst.state === "held")
+      return { ...worst, tested: Object.assign({}, ...same.map((one) => one.state === "held" && one.tested)) };
+    return {
+      ...worst,
+      findings: [...new Set(same.flatMap((one) => (one.state === "violated" && one.findings) || []))],
+    };
+  });
+}
+
+function listFindings(
+  { replay, replayAll }: AppResult,
+  plan: AppPlan,
+  seen: WorkerObservations,
+  trials: readonly FaultTrialOutcome[],
+  guarantee: string,
+): Finding[] {
+  const context = { plan, library: seen.library, steps: seen.crashSteps?.steps ?? [] };
+  return STAGED_FAULTS.flatMap((fault) =>
+    [...groupBy(listSteps(seen, fault).filter(isCrashFailure), ({ outcome }) => outcome).values()].map(([step]) => {
+      const explained = explainWorkerFailure(fault, step!, context);
+      return {
+        ...explained,
+        ...{ arm: "app", count: 1, evidence: [], fault },
+        // Known findings name the property. The runs with timed trials have one for recovery, and the others do not.
+        property: explained.check === "recovery" && !plan.workerFaults ? "recovery" : guarantee,
+        trial: trials.find((trial) => trial.fault === fault)?.id,
+        // Beside `--recover-within`, another list of faults could add the timed trials and drop the stubs.
+        replay:
+          plan.workerFaults && plan.recoverWithinMs !== undefined
+            ? replay
+            : replayAll?.replace("harness app", `harness app --only-faults ${fault}`),
+      };
+    }),
   );
-  const properties = listProperties(seen, rows, findings, property);
-  const worst =
-    properties.find((one) => one.state === "violated") ?? properties.find((one) => one.state === "not tested");
+}
+
+const UNSEEN_HARM = "Lost and repeated jobs were not checked, because the run saw no effect of a job.";
+
+function explainVerdict(
+  timed: AppResult,
+  plan: AppPlan,
+  own: readonly Property[],
+  [finding]: readonly Finding[],
+): string {
+  if (finding) return [finding.message, ...(plan.workerFaults ? [] : (finding.story?.notes ?? []))].join(" ");
+  if (timed.status === "failed") return timed.statusReason;
+  const worst = own.find((one) => one.state === "violated") ?? own.find((one) => one.state === "not tested");
+  if (worst) return worst.message;
+  if (own.length === 0 && !plan.effects) return `${timed.statusReason} ${UNSEEN_HARM}`;
+  const hasFaults = timed.trials?.some(({ fault }) => fault) || (timed.status === "unknown" && !plan.workerFaults);
+  return hasFaults ? timed.statusReason : `Injected faults: ${listSteppedFaults(plan).join(", ")}.`;
+}
+
+/** @param timed the result of the timed trials, which is empty if the run had none */
+export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObservations): AppResult {
+  const { job, redelivery, crashSteps } = seen;
+  const { trials: timedTrials = [], jobs } = timed;
+  const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
+  // Without calls, only a timed trial can stop a worker before the effect that the user named.
+  const isOnlyTimed = (fault: string) => fault === "worker-terminate" && plan.effects && !job?.calls.length;
+  const rows = listSteppedFaults(plan)
+    .filter((fault) => !isOnlyTimed(fault))
+    .flatMap((fault) => (fault === "redeliver" ? listDeliveryRows(seen) : makeFaultRow(seen, fault)));
+  const trials = rows
+    .filter(({ fault }) => fault in seen.outcomes || (plan.workerFaults && job && fault !== "redeliver"))
+    .filter(({ state }) => state !== "not applicable")
+    .map((row, index) => makeTrial(seen, row, timedTrials.length + index));
+  const findings = listFindings(timed, plan, seen, trials, guarantee);
+  const own = listProperties(plan, seen, rows, findings, guarantee);
+  const properties = mergeProperties([...own, ...(timed.properties ?? [])]);
+  const untested = rows
+    .filter(({ state }) => state === "not tested")
+    .map((row) => {
+      const name = `${row.fault}${getSituation(row.fault).isTimed === false ? "" : " at every step"}`;
+      return `${name} (${explainUntested(plan, seen, row).split(/\.(\s|$)/, 1)[0]})`;
+    });
   const sum = (field: "offered" | "lost" | "twice") => trials.reduce((total, trial) => total + trial[field], 0);
   return {
-    ...empty,
-    ...(empty.status !== "interrupted" && {
+    ...timed,
+    ...(timed.status !== "interrupted" && {
       status: verdictOf(properties),
-      statusReason: worst?.message ?? `Injected faults: ${planned.join(", ")}.`,
+      statusReason: explainVerdict(timed, plan, own, findings),
     }),
-    ...{ properties, findings, trials, redelivery, crashSteps },
-    worker: { job: job && { calls: job.calls, uncountedCalls: job.uncountedCalls, data: job.data }, rows },
-    jobs: {
-      ...empty.jobs,
-      expected: sum("offered"),
-      done: sum("offered") - sum("lost"),
-      lost: sum("lost"),
-      twice: sum("twice"),
-      most: sum("twice") > 0 ? 2 : 1,
+    ...{ properties, redelivery, crashSteps },
+    findings: [...findings, ...timed.findings],
+    trials: [...timedTrials, ...trials],
+    worker: {
+      job: job && { calls: job.calls, uncountedCalls: job.uncountedCalls, data: job.data },
+      rows: job || !plan.workerFaults ? rows : [],
     },
-    help: findings[0]?.story?.fix ?? null,
-    limits: listLimits(seen, plan, property),
-    assumptions: listAssumptions(seen, plan),
-    leftOut: job && [
-      ...WORKER_FAULTS.filter((fault) => !planned.includes(fault)),
-      "outages of Redis and PostgreSQL (an effect option tests them)",
-      "different jobs that share an idempotency key or a marker",
-      ...seen.leftOut,
-      ...(redelivery?.leftOut ?? []),
+    jobs: {
+      ...jobs,
+      expected: (jobs.expected ?? 0) + sum("offered") || null,
+      done: jobs.done + sum("offered") - sum("lost"),
+      lost: jobs.lost + sum("lost"),
+      twice: jobs.twice + sum("twice"),
+      most: Math.max(jobs.most, sum("twice") > 0 ? 2 : Math.min(1, sum("offered"))),
+    },
+    help: findings[0] ? (findings[0].story?.fix ?? null) : timed.help,
+    limits: [...listLimits(seen, plan, guarantee), ...(timed.limits ?? [])],
+    assumptions: [
+      ...new Map([...listAssumptions(seen, plan), ...(timed.assumptions ?? [])].map((one) => [one.name, one])).values(),
     ],
-    warnings: redelivery?.warnings ?? [],
+    leftOut: [
+      ...new Set([
+        ...(timed.leftOut ?? []),
+        ...untested,
+        ...(job ? ["different jobs that share an idempotency key or a marker"] : []),
+        ...seen.leftOut,
+        ...(redelivery?.leftOut ?? []),
+      ]),
+    ],
+    warnings: [...(redelivery?.warnings ?? []), ...timed.warnings],
   };
 }

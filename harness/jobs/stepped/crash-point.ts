@@ -98,7 +98,7 @@ export class CrashPointTester {
         return { ...step, outcome: "unknown", isLoggedLate: true };
       const excuse = this.findExcuse(step);
       if (excuse) return { ...step, excuse };
-      if (step.outcome === "safe" || !this.job.testbed.job) return step;
+      if (step.outcome === "safe") return step;
       return {
         ...step,
         timeline: this.tell(state, newEffects, recovery),
@@ -117,9 +117,11 @@ export class CrashPointTester {
   }
 
   private findExcuse({ outcome, affected = [], differences = [] }: CrashStep): CrashStep["excuse"] {
-    const { guarantee = "exactly-once", given, workerFaults } = this.plan;
+    const { guarantee = "exactly-once", given, effects } = this.plan;
     if (ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(outcome)) return "guarantee";
-    const isLenient = workerFaults && !given?.options.guarantee;
+    // An effect option asks for exactly once, but only of the effect that it names.
+    const isCall = (subject: string) => this.job.testbed.job?.calls.some((call) => subject.includes(`"${call}`));
+    const isLenient = !given?.options.guarantee && (!effects || affected.every(isCall));
     return isLenient && outcome === "repeated" && differences.length === 0 && affected.every(this.isUnrecorded)
       ? "unrecorded call"
       : undefined;

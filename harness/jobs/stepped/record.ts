@@ -32,7 +32,7 @@ export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "
 }
 
 export interface JobRecording {
-  /** The job's own steps. Only the worker test records them. */
+  /** The job's own steps. */
   timeline?: TimelineEntry[] | undefined;
   /** The data before the job was enqueued, after it was enqueued, and after it had finished. */
   empty: Snapshot;
@@ -66,7 +66,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const { deployment } = testbed;
   const { plan, backgroundWindowMs } = deployment.options;
   const empty = await testbed.takeSnapshot();
-  // The worker test repeats the job whose effects it knows. Rows that the user has prepared may exist only for that id.
+  // Repeat the job whose effects are known, if there is one. Rows that the user has prepared may exist only for that id.
   await addJob(deployment, testbed.job ? REDELIVERED_ID : CRASH_IDS.job);
   const queued = await testbed.takeSnapshot();
   if (listChangedData(empty, queued).length === 0)
@@ -74,7 +74,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const recorder = new StateRecorder(queued, testbed.hasEffectsInData);
   testbed.queued = queued;
   const requireSuccess = watchFirstRun(deployment, empty.keys);
-  if (testbed.job) await deployment.places.begin();
+  await deployment.places.begin();
   const passCommands = createCommandStepper(deployment);
   const measureIdleMs = testbed.createIdleMeter();
   let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
@@ -105,7 +105,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
       throw new UntestableJob(`The job has more than ${MAX_CRASH_STATES} steps.`);
     if (
-      plan.effects &&
+      !testbed.job &&
       plan.work.from === "command" &&
       new Set(recorder.latest.effects.map(({ identity }) => identity)).size > 1
     )
@@ -122,9 +122,9 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     .flatMap(({ changed }) => changed)
     .filter((place) => !queues.includes(place) || testbed.job?.data.includes(toKeyTableName(place)));
   testbed.timeline.followUpQueues = followUps;
-  if (testbed.job) await testbed.timeline.learn(written, library?.owns);
+  await testbed.timeline.learn(written, library?.owns);
   return {
-    timeline: testbed.job && testbed.timeline.read("worker-1"),
+    timeline: testbed.timeline.read("worker-1"),
     empty,
     queued,
     finished,

@@ -140,10 +140,9 @@ export class CrashRecovery {
     const notePeriod = (period: PlayedPeriod, end: Snapshot) => {
       Object.assign(recovery, including(end));
       recovery.periods.push(period);
-      if (testbed.job)
-        recovery.timeline.push(
-          ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
-        );
+      recovery.timeline.push(
+        ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
+      );
       recovery.lacksStalledCheck = recovery.lacksStalledCheck !== false && this.lacksStalledCheck(end);
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
     };

@@ -139,7 +139,7 @@ async function testSteps(
   async function test(state: CrashState, activity: string): Promise<CrashStep[]> {
     const { command, statement, changed } = state;
     const position = `${activity} ${states.indexOf(state) + 1} of ${states.length}`;
-    show(`${position}, after ${command}`);
+    show(position);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
       (state === states[0] || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
@@ -167,7 +167,7 @@ async function testSteps(
     const isCertain = (outcome: string) =>
       confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
     if (!listFailures().every(isCertain)) {
-      results[index] = await test(state, "confirming snapshot");
+      results[index] = await test(state, "confirming crash");
       for (const outcome of listFailures()) confirmed.add(outcome);
       job.hasConfirmedLoss = confirmed.has("lost") || confirmed.has("half-done");
     }
@@ -175,7 +175,7 @@ async function testSteps(
   }
 
   for (const [index, state] of states.entries()) {
-    results.push(await test(state, "snapshot"));
+    results.push(await test(state, "crash"));
     save?.(results.flat());
     // A step is confirmed after its successor, which tells whether a loss is a gap inside the queue library.
     if (index > 0) await confirm(index - 1);

@@ -13,7 +13,7 @@ import { jobIn } from "../../service/effects.ts";
 import { explainFixedProcesses } from "../../service/fixed-clock.ts";
 import type { Deployment } from "../../service/host/deployment.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
-import { isReadFromData } from "../../service/plan.ts";
+import { type AppPlan, isReadFromData } from "../../service/plan.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasJobIn, listLockTokens } from "../../service/queues/bull-keys.ts";
 import { diffFields } from "./fields.ts";
@@ -47,7 +47,10 @@ export class CrashTestbed {
   readonly deployment: Deployment;
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
   fixedClockReason: string | undefined;
-  /** In the worker test, what the job did in its first run. Its effects are then its outside calls or, if it has none, its first write. */
+  /**
+   * What the job did in its first run. Its effects are then its outside calls or, if it has none, its first write. Undefined if only the
+   * user's effect option shows its effects.
+   */
   readonly job: JobSummary | undefined;
   readonly timeline: JobTimeline;
   /** The data before any worker took the job. */
@@ -91,7 +94,13 @@ export class CrashTestbed {
 
   /** Whether restoring the data restores the job's effects too. */
   get hasEffectsInData(): boolean {
-    return this.hasOnlyData || isReadFromData(this.deployment.options.plan.effects);
+    return this.hasOnlyData || this.effectQuery !== undefined;
+  }
+
+  /** The effect option that reads stored data. Beside calls it is not needed, because the data is compared anyway. */
+  private get effectQuery(): Extract<AppPlan["effects"], { in: "sql" | "command" }> | undefined {
+    const { effects } = this.deployment.options.plan;
+    return !this.job && isReadFromData(effects) ? effects : undefined;
   }
 
   private findFirstWrite(tables: Tables): JobEffect[] {
@@ -134,8 +143,8 @@ export class CrashTestbed {
   }
 
   private async openEffectList(): Promise<EffectList | undefined> {
-    const { plan, supervisor, cwd } = this.deployment.options;
-    const { effects } = plan;
+    const { supervisor, cwd } = this.deployment.options;
+    const effects = this.effectQuery;
     if (effects?.in === "sql") return this.database && listRows(effects.query, this.database);
     if (effects?.in !== "command") return undefined;
     return listLines(effects.command, { supervisor, cwd, env: await this.deployment.makeTestEnvironment() });
@@ -181,8 +190,8 @@ export class CrashTestbed {
 
   /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
   private async listEffects(): Promise<JobEffect[]> {
-    const { effects } = this.deployment.options.plan;
-    if (!isReadFromData(effects)) return [...this.keptEffects, ...(await this.deployment.effects.list())];
+    const effects = this.effectQuery;
+    if (!effects) return [...this.keptEffects, ...(await this.deployment.effects.list())];
     return subtractMultiset(await this.readEffectLines(), this.initialEffectLines)
       .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
       .map((identity) => ({ identity }));

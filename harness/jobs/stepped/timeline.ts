@@ -1,8 +1,10 @@
 // Tells a job's own steps for a finding: its commands and outside calls with their source lines, without polls or the queue's bookkeeping.
+
 import { findKeys, isScript, keyPattern } from "../../redis/commands.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Deployment } from "../../service/host/deployment.ts";
+import { LOOPBACK } from "../../service/host/ports.ts";
 import type { ProxiedCommand } from "../../service/host/traffic.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
@@ -50,6 +52,8 @@ export class JobTimeline {
       const { kind, text } = entry;
       const step = { atMs: entry.atMs + offsetMs, process, kind, text };
       if (kind === "fault") return step;
+      if (this.deployment.effects.isOwnEntry(entry) && entry.process !== PROVIDER)
+        return { ...step, kind: "output", text: `effect: ${text}`, place: this.findEffectLine(text) };
       if (kind === "output" && entry.process === PROVIDER)
         return {
           ...step,
@@ -61,6 +65,14 @@ export class JobTimeline {
       const { reply } = entries.find((other, at) => at > index && other.kind === "reply" && other.text === text) ?? {};
       return { ...step, text: withLuaScriptTitles(text), reply, place: this.places.get(own.get(entry)!) };
     });
+  }
+
+  /** The source line that sent a request to `--effect-http`. */
+  private findEffectLine(text: string): string | undefined {
+    const [kind, other] = [...this.places.keys()].filter((one) =>
+      one.startsWith(`${text.split(" ", 1)[0]} ${LOOPBACK}/`),
+    );
+    return kind && !other ? this.places.get(kind) : undefined;
   }
 
   private isOwn({ kind, words, sql = "" }: ProxiedCommand): boolean {

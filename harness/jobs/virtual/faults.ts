@@ -1,5 +1,5 @@
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "../situations.ts";
 
 export const REAL_RUN_ONLY_FAULTS = [
   "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and lock ownership (run without --virtual to test these)",
@@ -15,8 +15,6 @@ export function chooseFaults(
   const hasFailover = !isScenario && !skipped.includes("managed-failover");
   const unwanted = [...skipped, ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
   const wanted =
-    only.length > 0
-      ? only
-      : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !getFaultSettings(name).isRare);
-  return [...new Set(wanted.flatMap((name) => getFaultSettings(name).inSearch ?? []))];
+    only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !getSituation(name).isRare);
+  return [...new Set(wanted.flatMap((name) => getSituation(name).inSearch ?? []))];
 }

@@ -15,6 +15,7 @@ export class JobSideEffectLog {
   maxKeywordsPerLine = 0;
   private keyword: string | undefined;
   private seen: { identity: string; key?: string | undefined }[] = [];
+  private readonly entries = new WeakSet<object>();
   private watch: EffectObserver | undefined;
 
   /** Starts observing the job's side effects. Those that are read from the data need no observer, because the data is compared anyway. */
@@ -31,10 +32,17 @@ export class JobSideEffectLog {
   }
 
   add(effect: SeenEffect, process: string, traffic: TrafficProxy): void {
-    this.lastMs = traffic.addTimelineEntry(process, "life", effect.text).atMs;
+    const entry = traffic.addTimelineEntry(process, "life", effect.text);
+    this.entries.add(entry);
+    this.lastMs = entry.atMs;
     traffic.workCount += 1;
     // Calls with the same idempotency key count once, since the receiver would deduplicate them.
     if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
+  }
+
+  /** Whether an entry of the traffic's timeline is a side effect. */
+  isOwnEntry(entry: object): boolean {
+    return this.entries.has(entry);
   }
 
   findUrl(worker: number): string | undefined {

@@ -1,7 +1,7 @@
 // Guesses how the user's own producer would add the jobs of `--bullmq`.
 import { BULLMQ_ATTEMPTS } from "../../contracts/queue.ts";
 import type { Assumption } from "../../verdict/property.ts";
-import type { AppPlan } from "../plan.ts";
+import { type AppPlan, listSteppedFaults } from "../plan.ts";
 
 /** These attempts outlast the longest default fault. */
 const WITH_RETRIES = { attempts: 50, backoff: 2_000 };
@@ -11,14 +11,21 @@ const ORDINARY_RETRIES = { attempts: BULLMQ_ATTEMPTS, backoff: 1_000 };
 const needsRetries = ({ work, effects }: AppPlan): boolean =>
   work.from === "bullmq" && work.jobOptions === undefined && effects?.in === "sql";
 
+/** A stepped job needs retries, unless only an effect option observes it. */
+const getsOrdinaryRetries = (plan: AppPlan): boolean =>
+  listSteppedFaults(plan).length > 0 &&
+  plan.redelivery !== "alone" &&
+  (!plan.effects || plan.hasStubs === true) &&
+  !needsRetries(plan);
+
 export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undefined {
   if (plan.work.from !== "bullmq") return undefined;
-  if (plan.workerFaults) return plan.work.jobOptions ?? ORDINARY_RETRIES;
+  if (getsOrdinaryRetries(plan)) return plan.work.jobOptions ?? ORDINARY_RETRIES;
   return needsRetries(plan) ? WITH_RETRIES : plan.work.jobOptions;
 }
 
 export function describeRetries(plan: AppPlan): Assumption | undefined {
-  if (plan.workerFaults && plan.work.from === "bullmq" && !plan.work.jobOptions) {
+  if (getsOrdinaryRetries(plan) && plan.work.from === "bullmq" && !plan.work.jobOptions) {
     const message = `Your producer gives jobs ${BULLMQ_ATTEMPTS} attempts. With BullMQ's default of one, any error loses the job.`;
     return { name: "job-options", message, override: "--job-options" };
   }

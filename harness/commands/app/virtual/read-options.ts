@@ -3,6 +3,7 @@ import { z } from "zod";
 import { flagName, resolveOptions } from "../../../core/config/option.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
 import { appOptions } from "../../../jobs/options.ts";
+import { REDELIVER_FAULT } from "../../../jobs/plan-situations.ts";
 import type { AppPlan } from "../../../service/plan.ts";
 import { findScenarioFile } from "../../../service/scenario/file.ts";
 import { notVirtual } from "../../../service/virtual/refusal.ts";
@@ -12,7 +13,6 @@ import { rejectConflictingOptions } from "../contradictions.ts";
 import { type AppRunMode, chooseAppRunMode, JOB_ONLY_OPTIONS, REUSED_PROCESSES_MODE } from "../modes.ts";
 import { checkJobsAreObservable, listRejectedOptionsOfGroup, unsupportedRunError } from "../obstacles.ts";
 import { buildAppPlanFromOptions } from "../read-plan.ts";
-import { REDELIVER_FAULT } from "../redelivery-plan.ts";
 import type { StoredAppArguments } from "../stored-options.ts";
 
 /** The options that define the tested service: its processes, its workload and the properties to check. */

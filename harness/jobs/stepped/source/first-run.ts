@@ -31,11 +31,11 @@ function splitAddress(address: string): { host: string; port: number } {
 function explainRefusal(address: string): string {
   const { host, port } = splitAddress(address);
   if (port in UNSEEN_STORES)
-    return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), whose data Holdfast cannot see. Add --effect-command with a command that prints one line for each effect there. That run has no stubs, so use test accounts.`;
+    return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), whose data Holdfast cannot see. If the job does not need it, list "${UNSEEN_STORES[port]}" under \`ignore\` in a --scenario file.`;
   if (port in OWN_STORES)
     return `The worker could not reach ${OWN_STORES[port]} at ${address}. ${OWN_STORES[port] === "Redis" ? "Make it read REDIS_URL, or set its own variable with --env 'NAME={url}'" : "Add --postgres with your schema file or migration command"}.`;
   if (!port)
-    return `The job called ${host || "an outside host"} with a protocol that has no stub. Only HTTP/1.1, HTTPS and SMTP have one. To run without stubs, name the job's effect with --effect.`;
+    return `The job called ${host || "an outside host"} with a protocol that has no stub. Only HTTP/1.1, HTTPS and SMTP have one. For this test, make its client use one of those.`;
   return `The job could not reach ${address}. If that is an HTTP server, ${suggestStubFile(LOOPBACK_HOST.test(host) ? address : host)}`;
 }
 

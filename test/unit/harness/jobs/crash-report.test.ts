@@ -1,5 +1,29 @@
 import { expect, test } from "vitest";
-import { reportCrashSteps } from "../../../../harness/jobs/result/crash-steps.ts";
+import { assembleAppResult } from "../../../../harness/jobs/result/assemble-result.ts";
+import { addSteppedRows } from "../../../../harness/jobs/result/worker-test.ts";
+
+/** Builds the result of a run whose baseline passed, and whose crash test had these steps. */
+function report(steps, { source = "output", isPartial = false } = {}) {
+  const plan = {
+    ...{ command: ["worker"], workers: 1, env: {}, work: { from: "program" } },
+    effects: { in: source, pattern: "(.)" },
+    situations: [{ fault: "worker-kill", runs: ["stepped", "timed"] }],
+  };
+  const done = { atNs: 1, round: 1, arm: "app", worker: 1, op: "effect", phase: "ok", job: "1", detail: { text: "1" } };
+  const timed = assembleAppResult({
+    plan,
+    armRounds: [{ round: 1, arm: "app", events: [done] }],
+    meta: { faults: [] },
+  });
+  const outcomes = isPartial ? {} : { "worker-kill": steps };
+  return addSteppedRows(timed, plan, {
+    crashSteps: { steps, isPartial },
+    outcomes,
+    deliveries: {},
+    keyedCalls: [],
+    leftOut: [],
+  });
+}
 
 const enqueued = { after: "the job is enqueued", changed: [], outcome: "safe" };
 const effect = { after: 'the effect "2"', changed: [], outcome: "safe" };
@@ -13,17 +37,28 @@ test.each([
 ])(
   "if a worker crash loses %s, the finding suggests another way to count side effects only for a log line after a commit",
   (_, source, steps, expected) => {
-    const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
-    expect(message.includes("the log line only reports it")).toBe(expected);
+    expect(report(steps, { source }).statusReason.includes("the log line only reports it")).toBe(expected);
   },
 );
 
 test("the advice for a job lost in a crash says where the job is still stored, if it is stored anywhere", () => {
-  const suggest = (storedIn) => reportCrashSteps({}, { steps: [{ ...committed[2], storedIn }] }, 1, "").help;
-  expect([["taken"], []].map(suggest)).toEqual([expect.stringContaining("survives the crash in taken"), undefined]);
+  const suggest = (storedIn) => report([{ ...committed[2], storedIn }]).help;
+  expect([["taken"], []].map(suggest)).toEqual([
+    expect.stringContaining("survives the crash in taken"),
+    expect.stringContaining("Keep a job in its queue"),
+  ]);
 });
 
-test("an interrupted crash test neither passes nor fails a property", () => {
-  const { findings, properties } = reportCrashSteps({}, { steps: committed, isPartial: true }, 1, "");
-  expect([findings, properties.map(({ state }) => state)]).toEqual([[], ["not tested", "not tested"]]);
+test("an unconfirmed failure of an interrupted crash test is no finding", () => {
+  const { findings, worker } = report(committed, { isPartial: true });
+  expect([findings, worker.rows.map(({ state }) => state)]).toEqual([[], ["not tested"]]);
+});
+
+test.each([
+  ["safe", "held"],
+  ["unknown", "not tested"],
+  ["lost", "violated"],
+])("a crash with the outcome '%s' gives exactly once the state '%s'", (outcome, state) => {
+  const { properties } = report([write("LPOP jobs", "jobs", outcome)]);
+  expect(properties[0]).toMatchObject({ name: "exactly once", state });
 });

@@ -12,10 +12,10 @@ import { commonOptions } from "../../../../../harness/commands/config/common-opt
 import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
-import { DEFAULT_FAULTS } from "../../../../../harness/jobs/default-faults.ts";
 import { appOptions } from "../../../../../harness/jobs/options.ts";
+import { DEFAULT_FAULTS, getSituation } from "../../../../../harness/jobs/situations.ts";
 import { virtualOptions } from "../../../../../harness/jobs/virtual/options.ts";
-import { PROVIDER_FAULTS, WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
+import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
 
 const cwd = mkdtempSync(join(tmpdir(), "holdfast-modes-"));
 for (const file of ["worker.mjs", "shop.scenario.mjs"]) writeFileSync(join(cwd, file), "");
@@ -115,7 +115,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
       mode: name,
       workers: Number(mode.defaults.workers ?? 3),
       network: mode.defaults.network,
-      possibleFaults: mode.faults.filter((fault) => !PROVIDER_FAULTS.includes(fault)),
+      possibleFaults: mode.faults.filter((fault) => !getSituation(fault).needsStubs),
     });
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
@@ -129,8 +129,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
       expect((await dryRun({ ...makeValid(mode), [key]: SAMPLES[key] })).ignoredFlags).toEqual([`--${flagName(key)}`]);
     for (const onlyFaults of DEFAULT_FAULTS) {
       const isTaken = [...mode.faults, ...mode.ignoredFaults].includes(onlyFaults);
-      const options = isTaken && PROVIDER_FAULTS.includes(onlyFaults) ? { bullmq: "q" } : withQueue(mode);
-      const refusal = await findRefusal({ ...options, onlyFaults });
+      const refusal = await findRefusal({ ...withQueue(mode), onlyFaults });
       expect(refusal).toMatch(isTaken ? /^$/ : `--only-faults ${onlyFaults} does not work`);
     }
     expect(await findRefusal({ ...makeValid(mode), topology: "single", faults: "none", http: "false" })).toBe("");

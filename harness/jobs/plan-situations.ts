@@ -1,0 +1,128 @@
+// Decides from the options which rows of the table of situations a real run tests, and how. A check or an effect option adds the timed
+// trials, and removes no row.
+import { ORDINARY_EVENTS_TEST } from "../contracts/command-fault.ts";
+import type { OptionValues } from "../core/config/option.ts";
+import { invalidOptionsError } from "../core/errors.ts";
+import { type AppPlan, listSteppedFaults, type PlannedSituation } from "../service/plan.ts";
+import type { appOptions } from "./options.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "./situations.ts";
+
+type Options = OptionValues<typeof appOptions>;
+
+export const REDELIVER_FAULT = "redeliver";
+export const SKIP_PER_STEP_KILLS_ASSUMPTION = "no-restorable-state";
+
+/** Listing these faults with `redeliver` makes duplicates after a worker pause or crash fail the run. By default they are tolerated. */
+const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
+
+export const isFaultRequested = ({ faults, onlyFaults, skipFaults }: Options, fault: DefaultFaultName): boolean =>
+  faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
+
+const hasQueue = ({ start, bullmq, http }: Options): boolean => (start ?? bullmq) !== undefined && !http;
+
+const hasEffectOption = ({ effect, effectFile, effectCommand, effectSql, effectHttp }: Options): boolean =>
+  (effect ?? effectFile ?? effectCommand ?? effectSql ?? effectHttp) !== undefined;
+
+const namesStubFault = ({ onlyFaults }: Options): boolean => onlyFaults.some((name) => getSituation(name).needsStubs);
+
+/** Whether the user said what to check. Beside a provider's fault, `--recover-within` is only that fault's deadline. */
+export const hasOwnCheck = (values: Options): boolean =>
+  hasEffectOption(values) ||
+  (values.check ?? values.never[0]) !== undefined ||
+  (values.recoverWithin !== undefined && !namesStubFault(values));
+
+function namesOnlyRedelivery(values: Options): boolean {
+  const belongsToIt = (fault: string) =>
+    fault === REDELIVER_FAULT || (!hasOwnCheck(values) && STRICT_REDELIVERY_FAULTS.includes(fault));
+  return values.onlyFaults.includes(REDELIVER_FAULT) && values.onlyFaults.every(belongsToIt);
+}
+
+/** Whether the run gets a private network with stubs by default. A run with a check of its own may need the user's other servers. */
+export const isStubbedByDefault = (values: Options): boolean =>
+  hasQueue(values) && !values.redis && (!hasOwnCheck(values) || namesStubFault(values) || namesOnlyRedelivery(values));
+
+/** Explains why one job cannot be put through this situation step by step. Undefined if it can. */
+function explainUnstepped(values: Options, fault: DefaultFaultName): string | undefined {
+  const { start, bullmq, http, topology, redis, network, scenario, assume, onlyFaults } = values;
+  const hasStubs = network === "private";
+  if ((start ?? bullmq) === undefined) return "it needs jobs from --start or --bullmq";
+  if (http) return "with --http, the --start command sends requests instead of adding jobs";
+  if (topology !== "single" || redis) return "it needs a single Redis server that Holdfast starts itself";
+  if (getSituation(fault).needsStubs && !hasStubs && scenario === undefined)
+    return "it needs stubs, so add --network private";
+  if (fault !== REDELIVER_FAULT && assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION))
+    return `--assume ${SKIP_PER_STEP_KILLS_ASSUMPTION}`;
+  // A producer without {id} may add its jobs only once, and the timed trials need them to observe the effect.
+  if (hasStubs || !hasEffectOption(values) || start === undefined || start.includes("{id}")) return undefined;
+  if (values.effectCommand !== undefined) return "with --effect-command, --start needs {id}";
+  return onlyFaults.includes(fault)
+    ? undefined
+    : "--start has no {id}, so this fault is tested only if you list it in --only-faults";
+}
+
+function planSituation(values: Options, fault: DefaultFaultName): PlannedSituation | [] {
+  const { isStepped, isTimed = true } = getSituation(fault);
+  const isNamed = values.onlyFaults.includes(fault);
+  const obstacle = isStepped && explainUnstepped(values, fault);
+  if (obstacle && isNamed && !isTimed)
+    throw invalidOptionsError(`--only-faults ${fault}: ${obstacle}. Change these options, or choose another fault.`);
+  // The timed trials take minutes. They run if the user has a check for them, names them, or has no job that can be stepped.
+  const isWanted =
+    hasOwnCheck(values) || (isNamed && !isStepped) || explainUnstepped(values, "worker-kill") !== undefined;
+  const runs = [
+    ...(isStepped && !obstacle ? (["stepped"] as const) : []),
+    ...(isTimed && isWanted ? (["timed"] as const) : []),
+  ];
+  const whyNotStepped = (hasQueue(values) && obstacle) || undefined;
+  return runs.length > 0 || whyNotStepped ? { fault, runs, whyNotStepped } : [];
+}
+
+/**
+ * Plans a test of jobs on real processes.
+ * @throws UsageError if `--only-faults` names a situation that the other options rule out
+ */
+export function planSituations(
+  values: Options,
+): Pick<AppPlan, "situations" | "hasStubs" | "redelivery" | "killsAtEachStep" | "workerFaults"> {
+  const { onlyFaults, network } = values;
+  const situations = DEFAULT_FAULTS.filter((fault) => isFaultRequested(values, fault)).flatMap((fault) =>
+    planSituation(values, fault),
+  );
+  const stepped = listSteppedFaults({ situations });
+  const isAlone = namesOnlyRedelivery(values);
+  const isOnlyStepped = stepped.length > 0 && situations.every(({ runs }) => !runs.includes("timed"));
+  return {
+    situations: isAlone ? onlyFaults.map((fault) => ({ fault, runs: ["stepped"] })) : situations,
+    hasStubs: network === "private",
+    redelivery: isAlone ? "alone" : stepped.includes(REDELIVER_FAULT) ? "first" : undefined,
+    killsAtEachStep: hasEffectOption(values) && stepped.includes("worker-kill"),
+    workerFaults: isOnlyStepped && !isAlone ? stepped : undefined,
+  };
+}
+
+/** Lists the tests that the options remove from a run in any mode, each followed by its reason in parentheses. */
+export function listSkippedTests(values: Options, plan: AppPlan, isVirtual: boolean): string[] {
+  const { faults, skipFaults, onlyFaults, workers, redis } = values;
+  const { situations = [], effects } = plan;
+  const unstepped = situations.flatMap(({ fault, runs, whyNotStepped }) =>
+    whyNotStepped ? `${fault}${runs.length > 0 ? " at every step" : ""} (${whyNotStepped})` : [],
+  );
+  return [
+    faults.length > 0 && `the default faults (--faults${faults.join() === "none" ? " none" : ""})`,
+    skipFaults.length > 0 && `${skipFaults.join(", ")} (--skip-faults)`,
+    onlyFaults.length > 0 && "the other default faults (--only-faults)",
+    workers === 1 && "races and takeovers between workers (--workers 1)",
+    ...unstepped,
+    plan.redelivery !== undefined &&
+      effects?.in === "command" &&
+      "what --effect-command reads outside Redis and PostgreSQL, after a redelivery (it cannot be restored)",
+    plan.workerFaults !== undefined &&
+      onlyFaults.length === 0 &&
+      "outages of Redis and PostgreSQL (name them in --only-faults)",
+    redis !== undefined && isFaultRequested(values, "redis-restart") && "redis-restart, redis-kill (--redis)",
+    hasQueue(values) &&
+      !(isVirtual && effects) &&
+      isFaultRequested(values, "delay-request") &&
+      `${ORDINARY_EVENTS_TEST} (use --virtual with an effect option)`,
+  ].filter((line) => line !== false);
+}

@@ -1,0 +1,60 @@
+// A check or an effect option adds to the test of jobs. It never removes a row or the stubs without saying so.
+import { resolve } from "node:path";
+import { describe, expect, test } from "vitest";
+import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
+import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
+import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
+
+const CHECKS = [
+  { never: "FATAL" },
+  { check: "node check.mjs" },
+  { recoverWithin: "5m" },
+  { guarantee: "at-least-once" },
+];
+const EFFECTS = [
+  { effect: "sent (.+)" },
+  { effectFile: "sent.log" },
+  { effectCommand: "cat sent.log" },
+  { effectSql: "SELECT 1", postgres: "empty" },
+  { effectHttp: "path" },
+];
+const PAIRS = CHECKS.flatMap((check, at) =>
+  [{}, ...CHECKS.slice(at + 1), ...EFFECTS].map((other) => ({ ...check, ...other })),
+).concat(EFFECTS);
+
+async function plan(options) {
+  const texts = Object.fromEntries(Object.entries(options).map(([key, text]) => [key, [text]]));
+  const resolved = resolveOptions(appOptionTable, [optionSourceFromFlags(texts)]);
+  const context = { cwd: resolve("test/fixtures/app/virtual"), argv: [], file: undefined };
+  const planned = JSON.parse((await prepareAppRun(resolved, ["node", "worker.mjs"], context)).planText());
+  const listRows = (way) => planned.situations.flatMap(({ fault, runs }) => (runs.includes(way) ? fault : []));
+  return { ...planned, stepped: listRows("stepped"), timed: listRows("timed") };
+}
+
+describe.each([{ bullmq: "q" }, { start: "node enqueue.mjs {id}" }, { start: "node enqueue.mjs" }])("%j", (source) => {
+  test.each(PAIRS)("keeps every row and the stubs in a private network with %j", async (pair) => {
+    const { stepped, hasStubs } = await plan({ ...source, ...pair, network: "private" });
+    expect([stepped.toSorted(), hasStubs]).toEqual([WORKER_FAULTS.toSorted(), true]);
+  });
+
+  test.each(PAIRS)("names each row that it cannot step with %j", async (pair) => {
+    const { stepped, skippedTests, hasStubs } = await plan({ ...source, ...pair });
+    const named = skippedTests.map((line) => line.split(" ", 1)[0]);
+    expect(WORKER_FAULTS.filter((fault) => !stepped.includes(fault) && !named.includes(fault))).toEqual([]);
+    expect(skippedTests.join().includes("it needs stubs, so add --network private")).toBe(!hasStubs);
+  });
+});
+
+test("a named outage needs no effect option, and gets stubs", async () => {
+  expect(await plan({ bullmq: "q", onlyFaults: "redis-restart" })).toMatchObject({
+    ...{ network: "private", hasStubs: true },
+    ...{ stepped: [], timed: ["redis-restart"] },
+  });
+});
+
+test("a check keeps this machine's network, and adds the outages", async () => {
+  const { network, stepped, timed } = await plan({ bullmq: "q", never: "FATAL" });
+  expect([network, stepped]).toEqual(["host", expect.arrayContaining(["redeliver", "worker-kill"])]);
+  expect(timed).toEqual(expect.arrayContaining(["redis-restart", "worker-stop"]));
+});
