@@ -296,7 +296,13 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   private commandsIn(chunk: Buffer): ProxiedRequest[] {
     let bytes = this.rest ? Buffer.concat([this.rest, chunk]) : chunk;
     const commands: string[][] = [];
-    this.parser.push(chunk, commands);
+    try {
+      this.parser.push(chunk, commands);
+    } catch {
+      // Forward bytes that are not RESP, such as a TLS handshake. Redis answers them with an error, and closes the connection.
+      this.rest = undefined;
+      return [{ bytes, kind: undefined }];
+    }
     const requests = commands.map((words): ProxiedRequest => {
       const length = words.reduce((sum, word) => sum + `${word.length}`.length + word.length + 5, 0);
       const end = length + `${words.length}`.length + 3;

@@ -53,15 +53,22 @@ test.each([
   },
 );
 
-test("a worker that connects to Redis with TLS is told to turn it off", async () => {
-  const { exitCode, text } = await runMailer("plain http tls", "--start-within", "15s");
-  expect(text).toMatch(/worker-1 connects to Redis with TLS.*Turn TLS off/);
-  // On a busy machine, the worker may miss the deadline for its start, which is a usage error.
-  expect([2, 64], text).toContain(exitCode);
+test.each([
+  ["takes no job", "tls"],
+  ["exits during its start", "tls exits"],
+])("a worker that needs TLS for Redis and %s is UNKNOWN, with advice", async (_, traits) => {
+  const { exitCode, text } = await runMailer(`plain http ${traits}`, "--start-within", "15s");
+  expect(text).toMatch(/worker-\d connects to Redis with TLS.*Turn TLS off/);
+  expect(exitCode, text).toBe(2);
 });
 
-test("a worker is tested if only a connection that its job does not need uses TLS", async () => {
-  const { exitCode, rows, text } = await runMailer("plain http cache", "--only-faults", "provider-error", ...QUICK);
+test("a worker is tested if only connections that its job does not need use TLS or send no RESP", async () => {
+  const { exitCode, rows, text } = await runMailer(
+    "plain http cache garbage",
+    "--only-faults",
+    "provider-error",
+    ...QUICK,
+  );
   expect([exitCode, rows], text).toEqual([0, ["passed: once"]]);
 });
 

@@ -176,7 +176,9 @@ export class JobSource implements ActionSource {
   explainError(deployment: Deployment, error: UsageError): UsageError {
     // Mention TLS only after a failure, because the job may not need the connection that uses it.
     if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
-    const refusal = !(error instanceof FailingJob) && error.code !== "OWN_SERVER" && explainRefusals(deployment);
+    if (error instanceof FailingJob || error.code === "OWN_SERVER") return error;
+    // Timing decides whether a worker without Redis fails its start or its job, so both must give the same verdict.
+    const refusal = explainRefusals(deployment) || (deployment.tlsClient && error.message);
     return refusal ? new FailingJob(refusal) : error;
   }
 
