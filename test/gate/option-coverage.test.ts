@@ -1,4 +1,5 @@
 // No option may remove a test silently: each keeps the tests of a default run, or names what it skips.
+
 import { resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { prepareAppRun } from "../../harness/commands/app/prepare.ts";
@@ -6,6 +7,7 @@ import { appOptionTable } from "../../harness/commands/app/request.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../../harness/commands/converge/request.ts";
 import { lockOptionTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../harness/core/config/option.ts";
+import { DEFAULT_FAULTS } from "../../harness/jobs/default-faults.ts";
 import { listOptionSamples } from "../support/option-samples.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
@@ -86,8 +88,11 @@ describe("harness app", () => {
         ...(sample.effectCommand && { effect: "sent (\\S+)" }),
       });
       const count = (list, name) => list.filter((one) => one === name).length;
+      // --faults and --only-faults name the default faults that they remove as a group. Every other test is named by itself.
+      const group = sample.faults ? "the default faults" : sample.onlyFaults && "the other default faults";
+      const isInGroup = (name) => group && DEFAULT_FAULTS.includes(name) && name !== sample.onlyFaults;
       for (const name of usual.tests.filter((one) => count(tests, one) < count(usual.tests, one)))
-        expect(skippedTests.join().replace("default faults", name)).toContain(name);
+        expect(skippedTests, name).toContainEqual(expect.stringContaining(isInGroup(name) ? group : name));
       expect(leftOut).toEqual(expect.arrayContaining(skippedTests));
     },
   );
