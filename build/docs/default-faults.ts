@@ -77,7 +77,8 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     source: "[queue timeouts](https://docs.bullmq.io/guide/workers/stalled-jobs)",
   },
   "provider-error": {
-    effect: "in the [worker test](app.md#the-worker-test), a stub answers 503 or SMTP 451 once",
+    effect:
+      "in the [worker test](app.md#the-worker-test), a stub refuses with 503, then with 429, or with SMTP 451, until the attempt ends",
     source: "an overloaded provider",
   },
   "provider-reply-lost": {

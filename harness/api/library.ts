@@ -13,6 +13,7 @@ import type { SimulateAppOptions } from "./runs.ts";
 
 export type {
   AppScenario,
+  ProviderOptions,
   ReceivedCall,
   ScenarioClient,
   ScenarioRequestInit,

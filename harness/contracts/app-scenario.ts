@@ -35,10 +35,19 @@ export type StandIn = (request: Request, tools: StandInTools) => Response | Prom
 /** A stub with its provider's rules for idempotency keys. */
 export interface StubOptions {
   answer: StandIn;
-  /** Returns a call's idempotency key, or undefined if it has none. By default, the key is read from the common headers. */
+  /** Returns a call's idempotency key, or undefined if it has none. By default, a known provider's own key is read, and otherwise the common headers. */
   idempotencyKey?(call: ReceivedCall): string | undefined;
   /** Whether a key that is reused with different parameters gets status 400, instead of the first response. */
   rejectsChangedParameters?: boolean;
+}
+
+/**
+ * Declares how a provider recognizes a repeat. Without `answer`, it gets the default reply.
+ * @example
+ * { answer: "smtp", idempotencyKey: (mail) => mail.headers["x-entity-id"] }
+ */
+export interface ProviderOptions extends Omit<StubOptions, "answer"> {
+  answer?: StandIn | "smtp" | "smtp-starttls";
 }
 
 /** Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right. */
@@ -50,7 +59,7 @@ export interface AppScenario<State = ScenarioTools> {
   /** Reads at the end. What it returns is compared: a response, data, or a list of them. */
   observe?(state: State): unknown;
   /** Stand-ins for outside services, by host. `"smtp"` takes mails, and `"smtp-starttls"` also offers STARTTLS. */
-  services?: Record<string, "smtp" | "smtp-starttls" | StandIn | StubOptions>;
+  services?: Record<string, "smtp" | "smtp-starttls" | StandIn | ProviderOptions>;
   /** The actions whose second call must change nothing. */
   idempotent?: readonly string[];
   /** Tables, `table.column` or hosts that are not compared. */

@@ -5,6 +5,8 @@ export const HARMS = {
   lost: { check: "lost work", class: "never done", text: "is lost" },
   "half-done": { check: "lost work", class: "half-done", text: "is left half-done" },
   repeated: { check: "duplicates", class: "worker ended", text: "runs twice" },
+  "wrong content": { check: "lost work", class: "half-done", text: "sends the wrong content" },
+  "key reused": { check: "duplicates", class: "worker ended", text: "reuses an idempotency key with other content" },
   late: { check: "recovery", class: "slow recovery", text: "misses the deadline of --recover-within" },
   "blocks the queue": { check: "recovery", class: "stuck data", text: "blocks all later jobs" },
 };

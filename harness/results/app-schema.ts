@@ -59,9 +59,25 @@ const crashStepSchema = z.object({
   changed: z.array(z.string()),
   /**
    * The job's outcome. `late`: done after `--recover-within`. `unknown`: still stored, but no redelivery was observable
-   * at normal clock speed.
+   * at normal clock speed. `key reused`: an idempotency key came again with other content.
    */
-  outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
+  outcome: z.enum([
+    "safe",
+    "lost",
+    "half-done",
+    "repeated",
+    "late",
+    "blocks the queue",
+    "unknown",
+    "wrong content",
+    "key reused",
+  ]),
+  /** What the outcome depends on, as clauses such as `mail.example honours the key`. */
+  conditions: z.array(z.string()).optional(),
+  /** True if a call was repeated that was not in flight when the fault hit. */
+  repeatsEarlierCalls: z.boolean().optional(),
+  /** The status with which the provider refused calls: 503, 429, or 451 for SMTP. */
+  refusal: z.int().optional(),
   /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
   /** The job's side effects and writes that are missing or repeated after the worker's crash. */
@@ -130,6 +146,8 @@ const workerTestSchema = z.object({
       state: z.enum(["passed", "failed", "not guaranteed", "not tested", "not applicable"]),
       /** What became of the job, such as `once` or `lost at step 3`. */
       outcome: z.string(),
+      /** What the outcome depends on, as clauses such as `mail.example honours the key`. */
+      conditions: z.array(z.string()).optional(),
     }),
   ),
 });

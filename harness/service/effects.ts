@@ -7,16 +7,21 @@ import { type Database, followList, listLines, listRows } from "./effect-lists.t
 import { serve } from "./http.ts";
 import type { EffectSource, RequestIdentity } from "./plan.ts";
 import { plainLine } from "./program.ts";
+import type { OutsideEffect } from "./providers/stubs.ts";
 import { quotable, type Shell } from "./shell.ts";
 
 /** Something that a job did to the outside world, such as sending a mail. */
-export interface SeenEffect {
+export interface SeenEffect extends Partial<Omit<OutsideEffect, "identity">> {
   /** What identifies the job, such as the number of the invoice. */
   identity: string;
   /** The line or the request that shows it. */
   text: string;
   /** The key by which the receiver recognises a repetition. */
   key?: string | undefined;
+  /** True if the same call came again with the same key. That repeat is not listed. */
+  wasRepeated?: boolean;
+  /** True if the provider answered with an error, because it knew the key. */
+  wasRejected?: boolean;
 }
 
 /** Finds the effects of all workers. */

@@ -27,8 +27,15 @@ function describeJob({ calls, uncountedCalls, data }: NonNullable<WorkerTest["jo
   ].join(" ");
 }
 
-function showOutcome({ state, outcome }: WorkerTest["rows"][number]): TableCell {
+const describeConditions = (conditions: readonly string[]): string =>
+  conditions.length > 0
+    ? `, if ${joinWithAnd([...new Set(conditions)].map((one) => escapeAndTruncate(one, 120)))}`
+    : "";
+
+function showOutcome({ state, outcome, conditions = [] }: WorkerTest["rows"][number]): TableCell {
   const text = escapeAndTruncate(outcome);
+  // A pass that rests on an assumption gets no tick.
+  if (state === "passed" && conditions.length > 0) return text + describeConditions(conditions);
   if (state === "passed") return { text: `✓ ${text}`, tone: "good" };
   if (state === "failed") return { text: `✗ ${text}`, tone: "bad" };
   if (state === "not guaranteed") return `${text} (once is not guaranteed)`;
@@ -77,9 +84,10 @@ export function workerHeadline({ rows }: WorkerTest): string {
   const all = plural(count("passed") + count("failed") + count("not guaranteed"), "situation");
   if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
   const tolerated = rows.filter(({ state }) => state === "not guaranteed");
-  if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}.`;
+  const conditions = describeConditions(rows.flatMap((row) => row.conditions ?? []));
+  if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}${conditions}.`;
   const outcomes = [
     ...new Set(tolerated.map(({ outcome }) => escapeAndTruncate(outcome.replace(/ at step \d+$/, "")))),
   ];
-  return `The job was ${outcomes.join(" or ")} in ${tolerated.length} of ${all}, but only where once is not guaranteed.`;
+  return `The job was ${outcomes.join(" or ")} in ${tolerated.length} of ${all}, but only where once is not guaranteed.${conditions && ` Otherwise it took effect once${conditions}.`}`;
 }

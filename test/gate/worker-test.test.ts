@@ -15,7 +15,7 @@ test("a worker that ignores a 503 from its mail provider is reported as losing t
   );
   expect([exitCode, rows], text).toEqual([1, ["failed: lost"]]);
   expect(text).toContain("One job sends POST mail.example/send (stubbed).");
-  expect(text).toMatch(/1\) A job is lost if the provider answers 503 once mailer\.mjs:\d+/);
+  expect(text).toMatch(/1\) A job is lost if the provider refuses with 503 mailer\.mjs:\d+/);
   expect(text).toContain("POST mail.example/send → 503");
   expect(text).toContain("Fix: Throw when the call fails");
 });
@@ -30,13 +30,14 @@ test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', 
   expect([exitCode, rows], text).toEqual([0, ["passed: once", "not guaranteed: repeated"]]);
   expect(text).toContain("reply is lost repeated (once is not guaranteed)");
   expect(text).toContain("PASSED The job was repeated in 1 of 2 situations, but only where once is not guaranteed.");
-  expect(text).toContain("SMTP has no idempotency key");
+  expect(text).toContain("Otherwise it took effect once, if your producer sets 3 attempts");
+  expect(text).toContain("Plain SMTP does not recognize a repeated mail");
 });
 
 test("a finding points to the original TypeScript line even if the worker's loader compiles the file in memory", async () => {
   const options = ["--bullmq", "mail", "--only-faults", "provider-error", ...QUICK];
   const { text } = await runWorkerTest(options, "node typescript-loader.cjs typed-mailer.ts");
-  expect(text).toContain("503 once typed-mailer.ts:9 ");
+  expect(text).toContain("refuses with 503 typed-mailer.ts:9 ");
 });
 
 test.each([

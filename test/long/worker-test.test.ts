@@ -62,7 +62,11 @@ test.each([
 
 test.each([
   ["plain key", ["--only-faults", "provider-error", "--job-options", "{}"], "`attempts` and `backoff`"],
-  ["plain smtp", ["--only-faults", "provider-reply-lost", "--guarantee", "exactly-once"], "no worker can prevent this"],
+  [
+    "plain smtp",
+    ["--only-faults", "provider-reply-lost", "--guarantee", "exactly-once"],
+    "only a provider with idempotency keys",
+  ],
   ["plain count", ["--only-faults", "redeliver", "--env", "REDIS_URL=localhost"], "total"],
   ["relay http", ["--only-faults", "redeliver"], "mail.example/send"],
   ["plain http limited", ["--only-faults", "redeliver"], "mail.example/send once too often"],

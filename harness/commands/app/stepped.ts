@@ -95,9 +95,6 @@ async function injectFaults(
 
   const { effects } = prepared.job.recording.finished;
   seen.library = prepared.job.recording.library?.name;
-  seen.keyedCalls = seen.job?.calls.length
-    ? effects.flatMap(({ identity, key }) => (key === undefined ? [] : identity))
-    : [];
   if (effects.length > MAX_FAULTED_CALLS && seen.job?.calls.length)
     seen.leftOut.push(`provider faults after the job's first ${MAX_FAULTED_CALLS} calls`);
   for (const fault of faults) {

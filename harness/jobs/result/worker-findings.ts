@@ -1,8 +1,9 @@
 // Words the failures of a stepped job. test/long/worker-test.test.ts applies each fix to a worker that has the defect.
 
 import { formatNanoseconds } from "../../core/words.ts";
-import { type AppResult, type CrashStep, isMailCall } from "../../results/app-schema.ts";
+import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
+import { nameProvider } from "../../service/providers/advice.ts";
 import { formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
 import {
@@ -14,6 +15,7 @@ import {
   suggestIgnoring,
 } from "./crash-steps.ts";
 import { appFindingTexts } from "./finding-texts.ts";
+import { adviseOnCalls, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
 export type StagedFault = Exclude<WorkerFault, "redeliver">;
 
@@ -31,9 +33,8 @@ const NO_STALLED_CHECK =
 const SIDEKIQ_FETCH =
   "Sidekiq's default fetch removes a job from Redis before it runs, so no job code can prevent this.";
 
-function describeCause(fault: StagedFault, { after, kind }: FailedStep): string {
-  if (fault === "provider-error")
-    return isMailCall(after) ? "the mail server answers 451 once" : "the provider answers 503 once";
+function describeCause(fault: StagedFault, { after, kind, refusal }: FailedStep): string {
+  if (fault === "provider-error") return `${nameProvider([after])} refuses with ${refusal}`;
   if (kind === "child process") return "the child process that runs it is killed";
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
 }
@@ -67,24 +68,22 @@ function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
 }
 
 function chooseFix(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
-  const { outcome, affected = [], after, kind } = step;
+  const { outcome, affected = [], kind } = step;
   const isMissing = outcome === "lost" || outcome === "half-done";
   if (fault === "worker-terminate") return library?.startsWith("Bull") ? CLOSE_THEN_EXIT : undefined;
+  const ofCalls = adviseOnCalls(step);
+  if (ofCalls) return ofCalls;
   if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
-  if (fault !== "worker-kill" && (fault === "provider-error" || !affected.join().includes(after)))
-    return 'Give each call its own idempotency key or "done" marker, so that a retry skips the calls that succeeded.';
   const general = suggestFix(step, library);
   if (kind || affected.every((subject) => subject.startsWith("the write"))) return general;
   if (isMissing) return adviseOnLoss(step, library) ?? general;
-  if (outcome !== "repeated" || step.differences?.length) return suggestFix({ ...step, affected: [] });
-  return affected.join().includes('"mail to ')
-    ? "SMTP has no idempotency key, so no worker can prevent this. Leave out --guarantee, or use a mail API that has one."
-    : "Send an Idempotency-Key header that names the work, such as the order.";
+  return suggestFix({ ...step, affected: [] });
 }
 
 /** States why the queue never returned the job, if no change to the job's code would help. */
 function blameQueue(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
-  if (fault === "worker-terminate" || step.outcome === "repeated") return undefined;
+  if (fault === "worker-terminate" || ["repeated", "key reused", "wrong content"].includes(step.outcome))
+    return undefined;
   if (step.lacksStalledCheck) return NO_STALLED_CHECK;
   return library === "Sidekiq" && fault === "worker-kill" && !isRedelivered(step) ? SIDEKIQ_FETCH : undefined;
 }
@@ -100,15 +99,16 @@ export function explainWorkerFailure(
   step: FailedStep,
   { plan, library, steps }: { plan: AppPlan; library: string | undefined; steps: readonly CrashStep[] },
 ): Pick<AppResult["findings"][number], "check" | "class" | "message" | "story"> {
-  const { outcome, affected = [], timeline = [], source, backAfterMs } = step;
+  const { outcome, timeline = [], source, backAfterMs } = step;
   const { text: _, ...kind } = HARMS[outcome as Harm];
   const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
-  const effects = affected.flatMap((subject) => /^the effect "(.*)"$/.exec(subject)?.[1] ?? []).join(", ");
+  const effects = listAffectedCalls(step).join(", ");
   const ofQueue = blameQueue(fault, step, library);
+  const isOfContent = outcome === "key reused" || outcome === "wrong content";
   const notes = [
-    ...(effects ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
-    ...(outcome === "repeated" ? [] : describeEnding(step)),
+    ...(effects && !isOfContent ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
     ...(outcome === "lost" ? [] : showValues(step)),
+    ...(outcome === "repeated" || isOfContent ? [] : describeEnding(step)),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
     ...(outcome === "late" && backAfterMs !== undefined
       ? [`A new worker ran the job within ${formatNanoseconds(backAfterMs * 1e6)}.`]
@@ -116,6 +116,7 @@ export function explainWorkerFailure(
     ...(ofQueue ? [ofQueue] : library && !isOwnEffect ? [] : explainCrashInQueue(plan, step, steps)),
     ...doubtLogLine(plan, step, steps),
     ...suggestIgnoring(step),
+    ...(fault === "worker-terminate" ? [] : suggestExemptions(step)),
   ];
   return {
     ...kind,

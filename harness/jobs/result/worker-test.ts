@@ -1,32 +1,30 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
+import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
   type AppResult,
   type CrashStep,
   type FaultTrialOutcome,
   isCrashFailure,
-  isMailCall,
   type WorkerTest,
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
 import { type AppPlan, formatCheckFlag, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
-import { describeRetries } from "../../service/queues/job-options.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
-import type { Assumption, Limit, Property } from "../../verdict/property.ts";
+import type { Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
+import { describeCallInFlight, describeRefusals, listAffectedCalls } from "./provider-advice.ts";
 import { explainWorkerFailure, type StagedFault } from "./worker-findings.ts";
 
 export interface WorkerObservations extends Pick<AppResult, "redelivery" | "crashSteps"> {
   /** What the first job did. Undefined if it had no visible effect, or if only the user's effect option observes it. */
   job?: JobSummary | undefined;
-  deliveries: Partial<Record<keyof typeof DELIVERIES, { isHarmful: boolean }>>;
+  deliveries: DeliveryOutcomes;
   outcomes: Partial<Record<StagedFault, CrashStep[] | { obstacle: string }>>;
-  /** The job's calls that carry an idempotency key. */
-  keyedCalls: string[];
   library?: string | undefined;
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
@@ -49,10 +47,6 @@ const STAGED_FAULTS: readonly StagedFault[] = [
   "provider-reply-lost",
   "worker-kill",
 ];
-const REPEATED_MAIL =
-  "A mail is sent twice if the server's reply is lost, or the worker dies before it records the mail. SMTP has no idempotency key, so no worker can prevent that.";
-const REPEATED_CALL =
-  "A call is repeated if its reply is lost, or the worker dies before it records the call. An idempotency key prevents that.";
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
 
@@ -61,13 +55,19 @@ const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashS
   return Array.isArray(outcome) ? outcome : [];
 };
 
+function collectConditions(parts: readonly Pick<CrashStep, "conditions">[]): Pick<Row, "conditions"> {
+  const conditions = [...new Set(parts.flatMap((part) => part.conditions ?? []))];
+  return conditions.length > 0 ? { conditions } : {};
+}
+
 function listDeliveryRows({ deliveries, redelivery }: WorkerObservations): Row[] {
   const verdict = redelivery?.properties?.find(({ name }) => name === IDEMPOTENT)?.state;
   return (["afterwards", "concurrently"] as const).map((kind): Row => {
     const row = { fault: "redeliver", situation: DELIVERIES[kind] };
     if (!deliveries[kind] || !verdict || verdict === "not tested") return { ...row, ...NOT_TESTED };
-    if (!deliveries[kind].isHarmful) return { ...row, ...ONCE };
-    return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: "repeated" };
+    const { harm } = deliveries[kind];
+    if (!harm) return { ...row, ...ONCE, ...collectConditions([deliveries[kind]]) };
+    return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: harm };
   });
 }
 
@@ -77,7 +77,7 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
   const situation = {
     "worker-kill": points.length > 0 ? `a crash at each of ${points.length} steps` : "a crash at each step",
     "worker-terminate": "SIGTERM during the job",
-    "provider-error": `the provider answers ${calls.length > 0 && calls.every(isMailCall) ? 451 : 503} once`,
+    "provider-error": describeRefusals(calls),
     "provider-reply-lost": "the provider's reply is lost",
   }[fault];
   const row = { fault, situation };
@@ -85,11 +85,14 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
     return { ...row, state: "not applicable", outcome: "no outside call" };
   const steps = listSteps(seen, fault);
   const describe = (step: CrashStep) =>
-    points.includes(step) ? `${step.outcome} at step ${points.indexOf(step) + 1}` : step.outcome;
+    points.includes(step)
+      ? `${step.outcome} at step ${points.indexOf(step) + 1}`
+      : `${step.outcome}${step.refusal === 429 ? " after 429" : ""}`;
   const [failed, excused] = [steps.find(isCrashFailure), steps.find(({ excuse }) => excuse)];
   if (failed) return { ...row, state: "failed", outcome: describe(failed) };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
-  return excused ? { ...row, state: "not guaranteed", outcome: describe(excused) } : { ...row, ...ONCE };
+  const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : ONCE;
+  return { ...row, ...outcome, ...collectConditions(steps) };
 }
 
 /**
@@ -124,28 +127,15 @@ function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situa
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {
   const excused = STAGED_FAULTS.flatMap((fault) => listSteps(seen, fault)).filter(({ excuse }) => excuse);
-  const messages = excused.flatMap(({ excuse, outcome, after, affected = [] }) => {
+  const messages = excused.flatMap((step) => {
+    const { excuse, outcome, after } = step;
     if (excuse === "guarantee") return `A job can be ${outcome}, as --guarantee ${plan.guarantee} allows.`;
     if (excuse === "library")
       return `A job can be lost if its worker crashes after ${after}. The unsafe step is inside ${seen.library}, not in your code.`;
-    return affected.map((subject) => {
-      // An effect whose name varies between runs has no name in `subject`.
-      const calls = /"(.*)"/.exec(subject)?.slice(1) ?? seen.job?.calls ?? [];
-      return calls.every(isMailCall) ? REPEATED_MAIL : REPEATED_CALL;
-    });
+    const calls = listAffectedCalls(step);
+    return (calls.length > 0 ? calls : (seen.job?.calls ?? [])).map(describeCallInFlight);
   });
   return [...[...new Set(messages)].map((message) => ({ property, message })), ...(seen.redelivery?.limits ?? [])];
-}
-
-function listAssumptions({ job, redelivery, keyedCalls }: WorkerObservations, plan: AppPlan): Assumption[] {
-  const retries = job && describeRetries(plan);
-  const ofKeys = keyedCalls.map((call) => ({
-    name: `idempotency of ${call}`,
-    message: `${call} is idempotent for one key. Many providers ignore keys.`,
-    override: "give its stub in --scenario an idempotencyKey(call) function",
-  }));
-  // The redelivery test states this assumption only if it saw a repeated call.
-  return [...(retries ? [retries] : []), ...(redelivery?.assumptions ?? ofKeys)];
 }
 
 function makeTrial(seen: WorkerObservations, { fault, state }: Row, id: number): FaultTrialOutcome {
@@ -310,9 +300,6 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
     },
     help: findings[0] ? (findings[0].story?.fix ?? null) : timed.help,
     limits: [...listLimits(seen, plan, guarantee), ...(timed.limits ?? [])],
-    assumptions: [
-      ...new Map([...listAssumptions(seen, plan), ...(timed.assumptions ?? [])].map((one) => [one.name, one])).values(),
-    ],
     leftOut: [
       ...new Set([
         ...(timed.leftOut ?? []),

@@ -1,4 +1,6 @@
 // The control runs, which decide what a crash is not to blame for. Only the first always runs. The others run when there is a difference to explain.
+import { setTimeout as sleep } from "node:timers/promises";
+import { measureSlowdown } from "../../service/clock.ts";
 import { JUMPS_MS } from "../../service/clock-jumps.ts";
 import { FastClock } from "./fast-clock.ts";
 import { diffFields } from "./fields.ts";
@@ -14,6 +16,8 @@ const IDLE_TIMEOUT_MARGIN_MS = 400;
 const toIdleLimitMs = (...gapsMs: number[]): number => 1.2 * Math.max(...gapsMs) + IDLE_TIMEOUT_MARGIN_MS;
 /** Two or three control runs can underestimate the spread of a random value, so an outlier gets this many more. */
 const RERUNS_PER_OUTLIER = 3;
+/** How long a reply is held to see whether the job sends further calls without it. */
+const HELD_REPLY_MS = 300;
 
 /** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
 export async function rerunJob(
@@ -82,15 +86,35 @@ export class ControlRuns {
   /** Runs the controls that could explain a recovery's differences. Call it for the job's steps in their order. */
   async explain(state: CrashState, recovery: Recovery): Promise<void> {
     if (!this.isPastClaim) this.learnIfClaim(state, recovery);
-    if (this.listSuspectPeriods(state, recovery).length > 0) await this.rerunLate();
-    const hasOutlier = () =>
+    const listOutliers = () =>
       Object.values(this.judge.compare(state, recovery))
         .flat()
-        .some(({ isOutlier }) => isOutlier);
+        .filter(({ isOutlier }) => isOutlier);
+    const hasOutlier = () => listOutliers().length > 0;
+    if (this.listSuspectPeriods(state, recovery).length > 0 || listOutliers().some(({ effect }) => effect))
+      await this.rerunLate();
     // Rerun at the time of the recovery, because the job may round a time, for example to the next hour.
     const { timeMs } = recovery.snapshots[this.listSuspectPeriods(state, recovery).length - 1] ?? state.snapshot;
     for (let reruns = 0; reruns < RERUNS_PER_OUTLIER && hasOutlier(); reruns++) await this.rerunAt(timeMs);
     await this.ageFinishedJob(this.listSuspectPeriods(state, recovery));
+  }
+
+  /** Runs the job with slow replies, and counts the most calls that await theirs together. */
+  async countConcurrentCalls(): Promise<number> {
+    const { testbed, recording, idleLimitMs } = this.job;
+    let [waiting, most] = [0, 1];
+    await testbed.restartAt(recording.queued.timeMs, { snapshot: recording.queued });
+    testbed.onCall = async () => {
+      most = Math.max(most, ++waiting);
+      await sleep(HELD_REPLY_MS * measureSlowdown());
+      await testbed.deployment.processes.waitUntilIdle().catch(() => {});
+      waiting -= 1;
+      return undefined;
+    };
+    const isDone = ({ effects }: Snapshot) => effects.length >= recording.finished.effects.length && waiting === 0;
+    await runWorkers(this.job, { idleLimitMs: idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone });
+    testbed.onCall = undefined;
+    return most;
   }
 
   private listWrongFields(state: CrashState, recovery: Recovery): string[] {

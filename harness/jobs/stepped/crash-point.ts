@@ -3,11 +3,14 @@
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
+import { describeRetryCondition } from "../../service/queues/job-options.ts";
+import { type Difference, listConditions } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
-import type { Difference, RecoveryChecker } from "./judge.ts";
+import { listAllEffects, type RecoveryChecker } from "./judge.ts";
 import type { CrashState } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
+import type { JobEffect } from "./snapshot.ts";
 import { isCompletedInBull, listCrashLeftovers, listJobHolders, readBullEnding } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
@@ -16,6 +19,8 @@ const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, r
   "at-most-once": ["lost", "half-done"],
 };
 
+type SelectCalls = (earlier: readonly JobEffect[]) => readonly JobEffect[];
+
 export class CrashPointTester {
   readonly controls: ControlRuns;
   private readonly job: TimedJob;
@@ -23,12 +28,11 @@ export class CrashPointTester {
   private readonly plan: AppPlan;
   private readonly recoverer: CrashRecovery;
   private readonly recoveries = new Map<CrashState, Recovery>();
+  private readonly selectInFlight: SelectCalls | undefined;
 
-  private readonly isUnrecorded: (subject: string) => boolean;
-
-  /** @param isUnrecorded whether the fault kept the worker from recording an outside call, so that it cannot avoid repeating the call */
-  constructor(job: TimedJob, judge: RecoveryChecker, isUnrecorded: (subject: string) => boolean = () => true) {
-    this.isUnrecorded = isUnrecorded;
+  /** @param selectInFlight the calls that the fault kept the worker from recording, so that it cannot avoid repeating them. By default, those before a crash */
+  constructor(job: TimedJob, judge: RecoveryChecker, selectInFlight?: SelectCalls) {
+    this.selectInFlight = selectInFlight;
     this.job = job;
     this.judge = judge;
     this.plan = job.testbed.deployment.options.plan;
@@ -52,6 +56,8 @@ export class CrashPointTester {
       return summarize() === before ? attempt : await recover(more);
     };
     let recovery = await recover();
+    if (!this.selectInFlight && this.buildRows(state, recovery).some(({ repeatsEarlierCalls }) => repeatsEarlierCalls))
+      this.job.concurrentCalls ??= await controls.countConcurrentCalls();
     // The fast clock may itself cause a loss or a repeat. A missed deadline was observed before it.
     const hasHarm = this.buildRows(state, recovery).some((step) => isCrashFailure(step) && step.outcome !== "late");
     if (hasHarm && recovery.periods.some(({ isFast }) => isFast)) recovery = await recover({ fastAttempt: recovery });
@@ -81,24 +87,24 @@ export class CrashPointTester {
       recovery.isUnconfirmed || (hasNoDeadline && (this.recoverer.isPending(state, recovery) || recovery.blocksQueue));
     return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
       const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
+      const crash = { ...state, effectsBefore: earlier };
       const step = {
         ...(newEffects === 0
           ? { after: command, statement, changed }
           : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [] }),
         backAfterMs: recovery.backAfterMs,
-        ...this.findOutcome(
-          { ...state, effectsBefore: earlier },
-          recovery,
-          recovery.isLate === true && newEffects === 0,
-        ),
+        ...this.findOutcome(crash, recovery, recovery.isLate === true && newEffects === 0),
       };
+      // The providers answered the new workers as if all of the state's calls had arrived, which is not true of this row.
+      const isForeign = ({ key, wasRejected }: JobEffect) => wasRejected && !earlier.some((one) => one.key === key);
+      const isMisled = earlier.length < effectsAfter.length && listAllEffects(crash, recovery).some(isForeign);
+      if (isMisled && step.outcome !== "safe") return { after: step.after, changed: step.changed, outcome: "unknown" };
       const mayChange = step.outcome !== "repeated" && (step.outcome !== "safe" || guarantee !== "at-least-once");
       if (isOpen && mayChange) return { ...step, outcome: "unknown" };
       if (step.outcome === "lost" && this.isLoggedLate(state))
         return { ...step, outcome: "unknown", isLoggedLate: true };
       const excuse = this.findExcuse(step);
-      if (excuse) return { ...step, excuse };
-      if (step.outcome === "safe") return step;
+      if (excuse || step.outcome === "safe") return { ...step, excuse, ...this.findConditions(crash, recovery) };
       return {
         ...step,
         timeline: this.tell(state, newEffects, recovery),
@@ -116,15 +122,35 @@ export class CrashPointTester {
     return hasSelfReportedEffects(this.plan) && last >= 0 && recording.states.indexOf(state) > last;
   }
 
-  private findExcuse({ outcome, affected = [], differences = [] }: CrashStep): CrashStep["excuse"] {
+  private findExcuse({
+    outcome,
+    repeatsEarlierCalls,
+    affected = [],
+    differences = [],
+  }: CrashStep): CrashStep["excuse"] {
     const { guarantee = "exactly-once", given, effects } = this.plan;
     if (ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(outcome)) return "guarantee";
     // An effect option asks for exactly once, but only of the effect that it names.
     const isCall = (subject: string) => this.job.testbed.job?.calls.some((call) => subject.includes(`"${call}`));
     const isLenient = !given?.options.guarantee && (!effects || affected.every(isCall));
-    return isLenient && outcome === "repeated" && differences.length === 0 && affected.every(this.isUnrecorded)
+    return isLenient && outcome === "repeated" && differences.length === 0 && !repeatsEarlierCalls
       ? "unrecorded call"
       : undefined;
+  }
+
+  /** Lists what the run assumed, if the job depended on it. */
+  private findConditions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "conditions"> {
+    const wasRetried = readBullEnding(recovery.snapshots.at(-1)!)?.state === "retried" || crash.hasFailedAttempt;
+    const retries = wasRetried && describeRetryCondition(this.plan);
+    const conditions = [...listConditions(listAllEffects(crash, recovery)), ...(retries ? [retries] : [])];
+    return conditions.length > 0 ? { conditions } : {};
+  }
+
+  private repeatsEarlierCalls({ effectsBefore }: CrashState, repeated: readonly Difference[]): boolean {
+    const { concurrentCalls = 1, recording } = this.job;
+    const calls = effectsBefore.filter(({ call }) => call);
+    const inFlight = this.selectInFlight?.(calls) ?? calls.slice(-concurrentCalls);
+    return !this.judge.effects.areInFlight(repeated, inFlight, recording.finished.effects);
   }
 
   /** Joins the job's steps up to the crash with those of the recovery. */
@@ -153,7 +179,8 @@ export class CrashPointTester {
     const { recording } = this.job;
     const { snapshots, blocksQueue, redeliveryCommands, waitedMs } = recovery;
     const last = snapshots.at(-1)!;
-    const { missing, repeated } = this.judge.compare(state, recovery);
+    const { missing, repeated, changed, reused } = this.judge.compare(state, recovery);
+    if (reused.length > 0) return { outcome: "key reused", ...describeDifferences(reused.slice(0, 1)) };
     if (blocksQueue)
       return { outcome: "blocks the queue", storedIn: listCrashLeftovers(recording, state.snapshot, last) };
     // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
@@ -161,10 +188,15 @@ export class CrashPointTester {
       const outcome = state.effectsBefore.length + last.effects.length > 0 ? "half-done" : "lost";
       return { outcome, ...describeDifferences(missing), storedIn: listJobHolders(recording, last), waitedMs };
     }
+    if (changed.length > 0) return { outcome: "wrong content", ...describeDifferences(changed) };
     if (isLate) return { outcome: "late" };
-    return repeated.length > 0
-      ? { outcome: "repeated", ...describeDifferences(repeated), redeliveryCommands }
-      : { outcome: "safe" };
+    if (repeated.length === 0) return { outcome: "safe" };
+    return {
+      outcome: "repeated",
+      ...describeDifferences(repeated),
+      redeliveryCommands,
+      ...(this.repeatsEarlierCalls(state, repeated) && { repeatsEarlierCalls: true }),
+    };
   }
 }
 

@@ -3,10 +3,10 @@
 // A write is *repeated* if its field has all of the job's work and more: additional values, or a number that went too far.
 // Any other wrong value means that a write is *missing*.
 
-import { subtractMultiset } from "../../races/judge/compare.ts";
 import { TIMESTAMP_SLACK_MS } from "../../races/judge/noise.ts";
 import { JUMPS_MS } from "../../service/clock-jumps.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
+import { type Difference, EffectComparer, type Mismatch } from "./compare-effects.ts";
 import {
   type Change,
   describeValues,
@@ -29,20 +29,6 @@ export interface Aftermath {
   snapshots: Snapshot[];
   /** The writes that they sent, without their values. */
   writeKinds: string[];
-}
-
-export interface Difference {
-  /** `the effect "7"`, or `the write to orders`. */
-  subject: string;
-  /** Absent for a side effect. */
-  data?: { field: string; text: string };
-  /** True if the value also varies between control runs, but by much less. */
-  isOutlier?: boolean;
-}
-
-export interface Mismatch {
-  missing: Difference[];
-  repeated: Difference[];
 }
 
 type Crash = Pick<CrashState, "snapshot" | "effectsBefore">;
@@ -69,7 +55,17 @@ export function hasResent(aftermath: Aftermath, { writeKinds = [] }: CrashState,
   return needed.length > 0 && needed.every((kind) => aftermath.writeKinds.includes(kind));
 }
 
+/** Lists the job's effects before and after a crash. */
+export function listAllEffects({ effectsBefore }: Crash, { snapshots }: Aftermath): JobEffect[] {
+  // Effects that are read from the data can disappear again, when the program cleans up old rows.
+  const later = snapshots
+    .map(({ effects }) => effects)
+    .reduce((most, one) => (one.length > most.length ? one : most), []);
+  return [...effectsBefore, ...later];
+}
+
 export class RecoveryChecker {
+  readonly effects: EffectComparer;
   private readonly recording: JobRecording;
   private readonly ignored: readonly string[] | "all data";
   private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
@@ -83,10 +79,13 @@ export class RecoveryChecker {
   private readonly aged: Snapshot[] = [];
   /** Whether each key pattern's TTL ends within the clock jumps, the last time that the job had such a key. */
   private readonly expires = new Map<string, boolean>();
-  /** False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then only counted. */
-  private hasStableNames = true;
 
-  constructor(recording: JobRecording, ignored: readonly string[] | "all data") {
+  constructor(
+    recording: JobRecording,
+    ignored: readonly string[] | "all data",
+    effects = new EffectComparer(ignored === "all data" ? [] : ignored),
+  ) {
+    this.effects = effects;
     this.recording = recording;
     this.ignored = ignored;
     for (const snapshot of [...recording.states.map(({ snapshot }) => snapshot), recording.finished])
@@ -95,9 +94,8 @@ export class RecoveryChecker {
 
   /** Returns a checker that compares only side effects, for a crash that has no control run for its data. */
   forEffectsOf(recording: JobRecording): RecoveryChecker {
-    const checker = new RecoveryChecker(recording, "all data");
-    checker.hasStableNames = this.hasStableNames;
-    return checker;
+    const isSameJob = recording === this.recording;
+    return new RecoveryChecker(recording, "all data", isSameJob ? this.effects : this.effects.withoutContent());
   }
 
   /** Whether the job writes any data that is compared. */
@@ -118,8 +116,7 @@ export class RecoveryChecker {
       this.volatile.add(name);
       if (!this.isSame(name, finished, control)) this.noise.set(name, REASONS.volatile);
     }
-    const listNames = ({ effects }: Snapshot) => String(effects.map(({ identity }) => identity).sort());
-    this.hasStableNames &&= listNames(finished) === listNames(control);
+    this.effects.learn(this.recording.queued.timeMs, finished, control);
   }
 
   /** Learns what the workers do to the finished job's data when time passes without a crash. */
@@ -145,6 +142,10 @@ export class RecoveryChecker {
     };
     for (const name of [...listFieldNames(repeated), ...listFieldNames(missing).filter(isQueueField)])
       this.noise.set(name, REASONS.bookkeeping);
+    const { queued, finished } = this.recording;
+    // A call may contain the queue's bookkeeping too, such as the number of the delivery.
+    if (end.effects.length === finished.effects.length && [...missing, ...repeated].every(({ data }) => data))
+      this.effects.learn(queued.timeMs, finished, end);
   }
 
   isVolatile(name: string): boolean {
@@ -161,7 +162,7 @@ export class RecoveryChecker {
   /** Finds what the job omitted or repeated. */
   compare(crash: Crash, aftermath: Aftermath): Mismatch {
     const { finished } = this.recording;
-    const mismatch = this.compareEffects(crash.effectsBefore, aftermath.snapshots);
+    const mismatch = this.effects.compare(listAllEffects(crash, aftermath), finished.effects);
     const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
     const last = newestFirst[0]!;
     for (const [name, field] of diffFields(finished, last)) {
@@ -198,24 +199,6 @@ export class RecoveryChecker {
     });
   }
 
-  private compareEffects(earlier: readonly JobEffect[], snapshots: readonly Snapshot[]): Mismatch {
-    // Effects that are read from the data can disappear again, when the program cleans up old rows.
-    const later = snapshots
-      .map(({ effects }) => effects)
-      .reduce((most, one) => (one.length > most.length ? one : most), []);
-    // Drop effects that repeat an earlier idempotency key, because the receiver would ignore them.
-    const applied = [...earlier, ...later].filter(
-      ({ key }, index, all) => key === undefined || all.findIndex((one) => one.key === key) === index,
-    );
-    const describe = (effects: readonly JobEffect[]) =>
-      effects.map(({ identity }) => ({ text: this.hasStableNames ? `the effect "${identity}"` : "the effect" }));
-    const [seen, expected] = [describe(applied), describe(this.recording.finished.effects)];
-    return {
-      missing: subtractMultiset(expected, seen).map(({ text }) => ({ subject: text })),
-      repeated: subtractMultiset(seen, expected).map(({ text }) => ({ subject: text })),
-    };
-  }
-
   /**
    * Selects the snapshots from the crash until a key that the dead worker wrote has expired. Selects none if the key was written anew after that.
    * A key that the dead worker never wrote is like one that has expired, as with a cache.
@@ -228,7 +211,7 @@ export class RecoveryChecker {
   }
 
   /** Compares the size of a varying value that the dead worker had written. New workers write any other value just as a control run does. */
-  private compareSize(name: string, newestFirst: readonly Snapshot[]): keyof Mismatch | undefined {
+  private compareSize(name: string, newestFirst: readonly Snapshot[]): "missing" | "repeated" | undefined {
     const { queued, finished } = this.recording;
     if (!this.volatile.has(name) || !this.isWritten(name, newestFirst.at(-1)!)) return undefined;
     const sample = (snapshot: Snapshot): FieldSample => ({

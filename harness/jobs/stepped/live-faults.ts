@@ -1,9 +1,10 @@
-// Stages the faults that a worker lives to react to: SIGTERM, an error from its provider, and a lost reply. The worker gets time for its
+// Stages the faults that a worker lives to react to: SIGTERM, a provider that refuses, and a lost reply. The worker gets time for its
 // own retries. If the job has not ended by then, the crash test's recovery decides whether it ever returns.
 import { setTimeout as sleep } from "node:timers/promises";
-import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
 import { measureSlowdown } from "../../service/clock.ts";
-import type { ProviderFault } from "../../service/providers/stubs.ts";
+import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasJobIn, listBullQueues, OPEN_STATES } from "../../service/queues/bull-keys.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
@@ -13,9 +14,10 @@ import { type Obstacle, stepWorkers, toState } from "./other-crashes.ts";
 import type { CrashState } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { PreparedJob, ShowActivity } from "./search.ts";
-import type { Snapshot } from "./snapshot.ts";
+import { listChangedData, type Snapshot } from "./snapshot.ts";
 import { listWriteKinds } from "./stepper.ts";
 import { isRetryingInBull } from "./stored-job.ts";
+import { isSameRoute } from "./testbed.ts";
 
 /** A job that makes more outside calls gets provider faults at only its first ones. */
 export const MAX_FAULTED_CALLS = 4;
@@ -23,6 +25,10 @@ export const MAX_FAULTED_CALLS = 4;
 const REPLY_DELAY_MS = 500;
 /** How long a worker may sleep before it retries a call by itself. */
 const OWN_RETRY_WAIT_MS = 35_000;
+
+/** A provider recovers after this many refusals or this long, even if the attempt goes on, so that a worker which never gives up can finish. */
+const MAX_REFUSALS = 12;
+const MAX_REFUSAL_MS = 8_000;
 
 const NOT_REACHED: Obstacle = { obstacle: "the job did not reach its effect again" };
 
@@ -49,12 +55,14 @@ async function judgeOutcome(
   tester: CrashPointTester,
   label: string,
   show: ShowActivity,
+  hasFailedAttempt = false,
 ): Promise<CrashStep[]> {
   const { testbed } = job;
   const snapshot = await testbed.takeSnapshot();
   const state: CrashState = {
     ...toState(label, snapshot, await testbed.deployment.effects.list()),
     followsEffect: true,
+    hasFailedAttempt,
     timeline: testbed.timeline.read("worker-1"),
   };
   const steps = tester.judgeEnded(state);
@@ -105,23 +113,81 @@ export async function terminateDuringJob(
   const mayFinish = (now: Snapshot) =>
     usesBull(job) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
   await runWorkers(job, { isDone: () => hasExited, mustWait: (now) => mayFinish(now) && performance.now() < endMs });
-  return await judgeOutcome(job, new CrashPointTester(job, judge, () => false), "SIGTERM", show);
+  return await judgeOutcome(job, new CrashPointTester(job, judge, () => []), "SIGTERM", show);
 }
 
-/** Gives each of the job's outside calls one fault, in separate runs. Only calls are compared, because data may rightly record a failed attempt. */
+/**
+ * Gives each of the job's outside calls a fault, in separate runs. Only calls are compared, because data may rightly record a failed attempt.
+ * A job that survives the errors then gets a rate limit at each of its endpoints.
+ */
 export async function failEachCall(
   prepared: PreparedJob,
-  fault: ProviderFault,
+  fault: "error" | "lost reply",
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
+  const calls = prepared.job.recording.finished.effects.filter(({ call }) => call).slice(0, MAX_FAULTED_CALLS);
+  const names = calls.map(({ identity }) => identity);
+  const runs: [ProviderFault, number][] = names.map((_, index) => [fault, index]);
+  for (const name of fault === "error" ? new Set(names) : [])
+    if (!isMailCall(name)) runs.push(["rate limit", names.indexOf(name)]);
   const steps: CrashStep[] = [];
-  const calls = Math.min(MAX_FAULTED_CALLS, prepared.job.recording.finished.effects.length);
-  for (let index = 0; index < calls && !steps.some(isCrashFailure); index++) {
-    const outcome = await failCall(prepared, fault, index, show);
+  for (const [kind, index] of runs) {
+    const outcome = await failCall(prepared, kind, index, show);
     if ("obstacle" in outcome) return outcome;
     steps.push(...outcome);
+    if (steps.some(isCrashFailure)) break;
   }
   return steps;
+}
+
+/** Gives one call of a job a fault. A refusal also hits further calls to that endpoint, until the job's attempt has ended. */
+class FaultyProvider {
+  hit: OutsideEffect | undefined;
+  hasAttemptEnded = false;
+  /** The calls that were carried out, and when the last fault hit. */
+  acceptedCalls = 0;
+  lastFaultMs = 0;
+  private readonly job: TimedJob;
+  private readonly fault: ProviderFault;
+  private readonly index: number;
+  private refusals = 0;
+  private isHealed = false;
+  private start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
+
+  constructor(job: TimedJob, fault: ProviderFault, index: number) {
+    this.job = job;
+    this.fault = fault;
+    this.index = index;
+  }
+
+  async answer(call: OutsideEffect): Promise<ProviderFault | undefined> {
+    const isFirst = !this.hit && this.acceptedCalls === this.index;
+    if (isFirst) this.hit = call;
+    const isFaulty = isFirst || (this.hit !== undefined && isSameRoute(this.hit.identity, call.identity));
+    const fault = (this.fault === "lost reply" ? isFirst : isFaulty && (await this.refuses())) ? this.fault : undefined;
+    if (fault) this.lastFaultMs = performance.now();
+    if (!fault || fault === "lost reply") this.acceptedCalls += 1;
+    return fault;
+  }
+
+  /** Any queue stores the end of an attempt, so changed data is taken for it. A job that stores its own tries thus gets a shorter outage. */
+  private async refuses(): Promise<boolean> {
+    const { testbed, recording } = this.job;
+    if (this.isHealed) return false;
+    if (!this.start) {
+      this.start = { atMs: performance.now(), snapshot: testbed.takeSnapshot() };
+      await this.start.snapshot;
+      return true;
+    }
+    const isHeartbeat = (place: string) =>
+      recording.heartbeatPlaces?.includes(keyPattern(place)) || hasRole("recheck", place) || hasRole("noJobs", place);
+    this.hasAttemptEnded ||= !listChangedData(await this.start.snapshot, await testbed.takeSnapshot()).every(
+      isHeartbeat,
+    );
+    const isOver = ++this.refusals >= MAX_REFUSALS || performance.now() - this.start.atMs > MAX_REFUSAL_MS;
+    this.isHealed ||= this.hasAttemptEnded || isOver;
+    return !this.isHealed;
+  }
 }
 
 async function failCall(
@@ -131,23 +197,24 @@ async function failCall(
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
   const { testbed, recording } = job;
-  const calls: string[] = [];
+  const provider = new FaultyProvider(job, fault, index);
   await testbed.restartAt(recording.queued.timeMs, { snapshot: recording.queued });
-  testbed.onCall = async ({ identity }) => (calls.push(identity) === index + 1 ? fault : undefined);
-  await runWorkers(job, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone: () => calls.length > index });
-  const hit = calls[index];
-  const endMs = performance.now() + OWN_RETRY_WAIT_MS;
+  testbed.onCall = (call) => provider.answer(call);
+  await runWorkers(job, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone: () => provider.lastFaultMs > 0 });
+  const { hit } = provider;
   const isScheduled = ({ keys }: Snapshot) =>
     [...keys.values()].some(({ key }) => hasRole("open", String(key)) && !hasRole("running", String(key)));
+  const neededCalls = recording.finished.effects.filter(({ call }) => call).length + Number(fault === "lost reply");
   const mayRetry = (now: Snapshot) =>
     usesBull(job)
       ? testbed.isRunningJob(now) || isRetryingInBull(now)
-      : calls.length <= recording.finished.effects.length && !isScheduled(now);
-  if (hit) await runWorkers(job, { mustWait: (now) => mayRetry(now) && performance.now() < endMs });
+      : provider.acceptedCalls < neededCalls && !isScheduled(now);
+  const mustWait = (now: Snapshot) => mayRetry(now) && performance.now() < provider.lastFaultMs + OWN_RETRY_WAIT_MS;
+  if (hit) await runWorkers(job, { mustWait });
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
-  // An effect whose name varies between runs has no name in `subject`.
-  const isUnrecorded = (subject: string) =>
-    fault === "lost reply" && (subject.includes(`"${hit}"`) || !subject.includes('"'));
-  return await judgeOutcome(job, new CrashPointTester(job, judge.forEffectsOf(recording), isUnrecorded), hit, show);
+  const tester = new CrashPointTester(job, judge.forEffectsOf(recording), () => (fault === "lost reply" ? [hit] : []));
+  const steps = await judgeOutcome(job, tester, hit.identity, show, provider.hasAttemptEnded);
+  const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
+  return fault === "lost reply" ? steps : steps.map((step) => ({ ...step, refusal }));
 }

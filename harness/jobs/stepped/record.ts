@@ -21,6 +21,8 @@ export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "
   changed: string[];
   /** How this state came about, if it is not a step of the recorded job. */
   timeline?: TimelineEntry[];
+  /** Whether a provider's refusal had ended one of the job's attempts. */
+  hasFailedAttempt?: boolean;
   /** Whether the workers kept repeating this write after the job. */
   isPeriodic?: boolean;
   /** Whether the job's first side effect had happened when this write was complete. */

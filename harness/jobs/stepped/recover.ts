@@ -101,8 +101,10 @@ export class CrashRecovery {
   /** Whether the crashed job could still be redelivered, and so turn out to be finished or duplicated after all. */
   isPending(state: CrashState, aftermath: Aftermath): boolean {
     const now = aftermath.snapshots.at(-1) ?? state.snapshot;
-    if (aftermath.snapshots.length === 0 || this.judge.compare(state, aftermath).missing.length > 0)
-      return listJobLocations(this.recording, now).length > 0;
+    const { missing, reused } = this.judge.compare(state, aftermath);
+    // No later delivery can undo the reuse of a key.
+    if (reused.length > 0) return false;
+    if (aftermath.snapshots.length === 0 || missing.length > 0) return listJobLocations(this.recording, now).length > 0;
     return (
       this.plan.guarantee !== "at-least-once" && listCrashLeftovers(this.recording, state.snapshot, now).length > 0
     );
@@ -123,8 +125,8 @@ export class CrashRecovery {
     const restored = { ...crash, effects: testbed.hasEffectsInData ? crash.effects : [] };
     const wasComplete = judge.compare(state, { snapshots: [restored], writeKinds: [] }).missing.length === 0;
     const hasReturned = (now: Snapshot) => {
-      const { missing, repeated } = judge.compare(state, including(now));
-      const isBack = missing.length === 0 && (!wasComplete || repeated.length > 0);
+      const { missing, repeated, reused } = judge.compare(state, including(now));
+      const isBack = reused.length > 0 || (missing.length === 0 && (!wasComplete || repeated.length > 0));
       if (isBack) recovery.backAfterMs ??= elapsedMs();
       return isBack;
     };
@@ -149,6 +151,7 @@ export class CrashRecovery {
     const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
       await testbed.restartAt(crashMs + period.fromMs, {
         snapshot: recovery.snapshots.length === 0 ? crash : undefined,
+        earlierCalls: state.effectsAfter,
       });
       const run = await runWorkers(job, {
         patience: earlier ? 2 : 1,
@@ -194,7 +197,11 @@ export class CrashRecovery {
       if (isConclusive) recovery.waitedMs = waitedMs;
       recovery.hasHadFullWait = isFull;
       // Discard whatever else happened on the fast clock.
-      await testbed.restartAt(before.timeMs, { snapshot: before, keepsEffects: true });
+      await testbed.restartAt(before.timeMs, {
+        snapshot: before,
+        keepsEffects: true,
+        earlierCalls: state.effectsAfter,
+      });
       await runWorkers(job);
       return isConclusive;
     };

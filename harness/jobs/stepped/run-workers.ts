@@ -24,6 +24,8 @@ export interface TimedJob {
   jobMs: number;
   /** True once the full waits have confirmed a loss. The run has then failed, so further situations get only the short waits. */
   hasConfirmedLoss?: boolean;
+  /** The most calls that the job has in flight together. Measured only if a crash repeats an earlier call than the last. */
+  concurrentCalls?: number;
 }
 
 /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */

@@ -71,7 +71,9 @@ export async function killAtEachStep(
     show(`a crash ${name}`);
     const staged = await stage(job, tester.controls.claim);
     if ("obstacle" in staged) return staged;
-    const own = new CrashPointTester({ ...job, recording: staged.recording }, judge.forEffectsOf(staged.recording));
+    const checker = judge.forEffectsOf(staged.recording);
+    // The calls so far may belong to different jobs, so each of them can be in flight.
+    const own = new CrashPointTester({ ...job, recording: staged.recording }, checker, (calls) => calls);
     return await testUntilFailure(own, staged.states, show);
   }
   for (const crash of OTHER_CRASHES) {
@@ -165,7 +167,9 @@ async function testSteps(
         .filter(isCrashFailure)
         .map(({ outcome }) => outcome);
     const isCertain = (outcome: string) =>
-      confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
+      confirmed.has(outcome) ||
+      outcome === "key reused" ||
+      (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
     if (!listFailures().every(isCertain)) {
       results[index] = await test(state, "confirming crash");
       for (const outcome of listFailures()) confirmed.add(outcome);

@@ -5,7 +5,7 @@ import type { JournaledDatabase, JournalRow } from "../../service/data/journaled
 import type { Tables } from "../../service/data/outcome.ts";
 import type { SeenEffect } from "../../service/effects.ts";
 
-export type JobEffect = Pick<SeenEffect, "identity" | "key">;
+export type JobEffect = Omit<SeenEffect, "text">;
 
 export interface Snapshot {
   /** When the snapshot was taken, by the servers' wall clock. */

@@ -14,6 +14,8 @@ import { explainFixedProcesses } from "../../service/fixed-clock.ts";
 import type { Deployment } from "../../service/host/deployment.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, isReadFromData } from "../../service/plan.ts";
+import { isMail } from "../../service/providers/calls.ts";
+import { rejectKnownKey } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasJobIn, listLockTokens } from "../../service/queues/bull-keys.ts";
 import { diffFields } from "./fields.ts";
@@ -31,6 +33,8 @@ interface RestartOptions {
   snapshot?: Snapshot | undefined;
   /** Whether the snapshot's side effects still count, because it continues an earlier recovery. */
   keepsEffects?: boolean;
+  /** The calls that providers had received when the snapshot was taken, whose keys they still know. */
+  earlierCalls?: readonly JobEffect[];
   /** How many times faster than real time the new workers' clocks run. */
   speed?: number;
   /** Whether the proxy pauses the new workers' commands. */
@@ -38,7 +42,10 @@ interface RestartOptions {
 }
 
 /** Recipients differ between jobs, so all emails share one route. */
-const isSameRoute = (one: string, other: string): boolean => one === other || (isMailCall(one) && isMailCall(other));
+export const isSameRoute = (one: string, other: string): boolean =>
+  one === other || (isMailCall(one) && isMailCall(other));
+
+const REFUSAL_STATUSES = { error: "503", "rate limit": "429" };
 
 /** Thrown if the workers' output no longer tells which jobs were done. */
 export class MixedOutputError extends Error {}
@@ -63,6 +70,7 @@ export class CrashTestbed {
   private initialEffectLines: { text: string }[] = [];
   private initialKeys: Tables = {};
   private keptEffects: JobEffect[] = [];
+  private earlierCalls: readonly JobEffect[] = [];
   private deadLockTokens: string[] = [];
   private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
   private checkpoint!: Checkpoint;
@@ -75,16 +83,25 @@ export class CrashTestbed {
     if (job) deployment.player.stubs.onEffect = (call) => this.receiveCall(call);
   }
 
-  private async receiveCall(call: OutsideEffect): Promise<ProviderFault | undefined> {
+  private async receiveCall(effect: OutsideEffect): Promise<ProviderFault | Response | undefined> {
     const { effects, traffic } = this.deployment;
+    const { identity, call, providerKey } = effect;
     // Calls that the job does not normally make, such as an alert about a failure, are not its effects.
-    if (!this.job!.calls.some((usual) => isSameRoute(usual, call.identity))) return undefined;
-    const entry = traffic.addTimelineEntry(PROVIDER, "output", call.identity);
-    const fault = await this.onCall?.(call);
-    entry.reply = fault !== "error" ? "accepted" : isMailCall(call.identity) ? "451" : "503";
-    entry.fault = fault && (fault === "error" ? "the provider fails" : "the reply is lost");
-    if (fault !== "error") effects.add({ ...call, text: call.identity }, PROVIDER, traffic);
-    return fault;
+    if (!this.job!.calls.some((usual) => isSameRoute(usual, identity))) return undefined;
+    const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
+    const fault = await this.onCall?.(effect);
+    if (fault === "error" || fault === "rate limit") {
+      Object.assign(entry, { reply: isMail(call) ? "451" : REFUSAL_STATUSES[fault], fault: "the provider refuses" });
+      return fault;
+    }
+    const known = [...this.earlierCalls, ...this.keptEffects, ...(await effects.list())];
+    const first = providerKey && known.find(({ key }) => key === providerKey.id)?.call;
+    const rejection = first && !isMail(call) ? rejectKnownKey(providerKey, call, first) : undefined;
+    entry.reply = rejection ? `${rejection.status}, because its key is known` : "accepted";
+    entry.fault = fault && "the reply is lost";
+    const seen = { ...effect, text: identity, key: providerKey?.id, wasRejected: rejection !== undefined };
+    effects.add(seen, PROVIDER, traffic);
+    return fault ?? rejection;
   }
 
   /** Whether the job has no effect but its data. Such an effect does not tell one job from another. */
@@ -208,7 +225,7 @@ export class CrashTestbed {
    */
   async restartAt(
     timeMs: number,
-    { snapshot, keepsEffects, speed = 1, isPaused }: RestartOptions = {},
+    { snapshot, keepsEffects, earlierCalls = [], speed = 1, isPaused }: RestartOptions = {},
   ): Promise<JobEffect[]> {
     let effects: JobEffect[] = [];
     const { processes, traffic, data, signal } = this.deployment;
@@ -221,6 +238,7 @@ export class CrashTestbed {
       if (snapshot) {
         await this.restore(snapshot);
         this.keptEffects = keepsEffects ? snapshot.effects : [];
+        this.earlierCalls = earlierCalls;
       }
       this.deadLockTokens = listLockTokens(snapshot?.keys ?? (await listKeyCopies(data.redis)));
       if (this.clock) this.clock.programSpeed = speed;

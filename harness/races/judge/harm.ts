@@ -3,6 +3,7 @@ import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
+import { suggestReadOnly } from "../../service/providers/advice.ts";
 import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../../service/scenario/trial.ts";
 import { formatRowCells, type RowDiff } from "./compare.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
@@ -52,6 +53,8 @@ export function explainViolation(
       "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never returned to its pool.",
     ];
   }
+  const [reused] = seen.reusedKeys ?? [];
+  if (reused && isRedelivered(trial)) return [`${subject} sent ${reused} with the same key but other content.`];
   const changes = pairMissingAndExtraRows(nearest.data);
   const harm =
     changes.length > 0
@@ -235,7 +238,8 @@ function suggestNextSteps(
     advice.push(
       "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );
-  if (host !== undefined && changes.every(({ row }) => row.host === host))
+  const hasOwnHint = isRedelivered(trial) && suggestReadOnly([table]).length > 0;
+  if (host !== undefined && !hasOwnHint && changes.every(({ row }) => row.host === host))
     advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, add: ignore: ["${host}"]`);
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
   const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;

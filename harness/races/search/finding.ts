@@ -66,7 +66,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     kind,
     message: [
       ...explainViolation(trial, run.outcome!, ruling, { additions, job }),
-      ...(run.outcome!.reusedKeys ?? []).map(describeReusedKey),
+      ...(duplicate ? [] : (run.outcome!.reusedKeys ?? [])).map(describeReusedKey),
       pattern,
       ofJob,
       profiler.outline.recorded?.origin,

@@ -3,6 +3,7 @@
 import { isReadOnly } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
+import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
@@ -13,13 +14,14 @@ import type { RunVerdict } from "../judge/judge.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
+const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
+  nearest.data.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
+
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
-function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
-  const lockAndMark = 'check and set a "done" marker inside a lock, as in holdfast/examples/bullmq-handler.';
-  if (nearest.data.some(({ source }) => source === "calls"))
-    return steps.some(({ at }) => at.command === MAIL_COMMAND)
-      ? `SMTP has no idempotency key, so ${lockAndMark}`
-      : `Send an Idempotency-Key header that names the work. If the provider has no such keys, ${lockAndMark}`;
+function suggestIdempotencyFix(ruling: RunVerdict, steps: readonly SeenCommand[]): string {
+  const calls = listWrongCalls(ruling);
+  if (calls.length > 0) return [...new Set(calls.map(adviseOnRepeat))].join(" ");
+  if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined);
   // A claim that is not atomic with the work would trade the duplicate for a lost job.
   return steps.some(({ sql }) => sql !== undefined)
     ? "In one transaction, claim the work with UPDATE … WHERE NOT done or an INSERT with a unique key, and do it only if that succeeded."
@@ -27,6 +29,17 @@ function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenComm
 }
 
 export function explainDuplicateJob(
+  profiler: Profiler,
+  judged: JudgedRun,
+  ruling: RunVerdict,
+): { cause: string; fix: string } {
+  if (judged.run.outcome?.reusedKeys?.length)
+    return { cause: "The provider rejects such a call, so the job cannot finish.", fix: REUSED_KEY_FIX };
+  const { cause, fix } = findCause(profiler, judged, ruling);
+  return { cause: [...suggestReadOnly(listWrongCalls(ruling)).map((line) => `${line}\n`), cause].join(""), fix };
+}
+
+function findCause(
   profiler: Profiler,
   { schedule, run }: JudgedRun,
   ruling: RunVerdict,

@@ -22,8 +22,10 @@ export interface JobRedeliveryOptions {
   deliveries?: DeliveryOutcomes | undefined;
 }
 
-/** For each kind of redelivery that happened without a further fault, whether it ever changed the job's outcome. */
-export type DeliveryOutcomes = Partial<Record<"afterwards" | "concurrently", { isHarmful: boolean }>>;
+/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and on what conditions it did not. */
+export type DeliveryOutcomes = Partial<
+  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; conditions: string[] }>
+>;
 
 /** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
 const MAX_KILLS_PER_JOB = 2;
@@ -84,7 +86,9 @@ export class JobRedeliveryTester {
     const redelivery = run.outcome?.redelivery ?? "not taken";
     if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
     const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
-    if (!deliveries[kind]?.isHarmful) deliveries[kind] = { isHarmful };
+    const conditions = [...(deliveries[kind]?.conditions ?? []), ...(run.outcome?.conditions ?? [])];
+    const harm = run.outcome?.reusedKeys?.length ? "key reused" : "repeated";
+    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, conditions };
   }
 
   /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */

@@ -47,7 +47,7 @@ export function collectWarnings(
     ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findTimestampFields),
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
-  for (const endpoint of run.outcome!.reusedKeys ?? [])
+  for (const endpoint of (!isViolation(ruling) && run.outcome!.reusedKeys) || [])
     warn(`reuses a key of ${endpoint}`, describeReusedKey(endpoint));
   if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);

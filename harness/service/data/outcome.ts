@@ -53,6 +53,8 @@ export interface Outcome {
   reusedKeys?: string[] | undefined;
   /** The stubbed hosts at which a repeated call counted once only because of its idempotency header. */
   assumedIdempotent?: string[] | undefined;
+  /** The conditions on which repeated calls counted once, such as `mail.example honours the key`. */
+  conditions?: string[] | undefined;
   /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */

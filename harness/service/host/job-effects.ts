@@ -3,6 +3,7 @@
 import type { Tables } from "../data/outcome.ts";
 import { type EffectObserver, type SeenEffect, watchEffects } from "../effects.ts";
 import { type AppPlan, isReadFromData } from "../plan.ts";
+import { haveSameParameters } from "../providers/idempotency-keys.ts";
 import type { ServiceProcess } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
 
@@ -14,7 +15,7 @@ export class JobSideEffectLog {
   /** The most times that one output line had the first word of the `--effect` pattern. It rises if threads print into the same line. */
   maxKeywordsPerLine = 0;
   private keyword: string | undefined;
-  private seen: { identity: string; key?: string | undefined }[] = [];
+  private seen: SeenEffect[] = [];
   private readonly entries = new WeakSet<object>();
   private watch: EffectObserver | undefined;
 
@@ -36,8 +37,10 @@ export class JobSideEffectLog {
     this.entries.add(entry);
     this.lastMs = entry.atMs;
     traffic.workCount += 1;
-    // Calls with the same idempotency key count once, since the receiver would deduplicate them.
-    if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
+    // A call with the same idempotency key and content counts once, since the receiver would deduplicate it.
+    const last = this.seen.findLast(({ key }) => key !== undefined && key === effect.key);
+    if (last && !(last.call && effect.call && !haveSameParameters(last.call, effect.call))) last.wasRepeated = true;
+    else this.seen.push(effect);
   }
 
   /** Whether an entry of the traffic's timeline is a side effect. */
@@ -54,7 +57,7 @@ export class JobSideEffectLog {
     this.watch?.read(worker, line);
   }
 
-  async list(): Promise<Pick<SeenEffect, "identity" | "key">[]> {
+  async list(): Promise<Omit<SeenEffect, "text">[]> {
     await this.watch?.caughtUp();
     return [...this.seen];
   }

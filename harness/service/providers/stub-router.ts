@@ -59,7 +59,7 @@ export class StubRouter {
 
   constructor(options: StubRouterOptions) {
     this.options = options;
-    this.stubAddresses = Object.keys(options.stubs.services);
+    this.stubAddresses = options.stubs.listHosts();
     this.tls = terminateTls(this.stubAddresses.map(readHost), options.stubs.hasDefaults);
     this.refusalsFile = join(options.folder, "refusals");
     writeFileSync(this.refusalsFile, "");
@@ -115,7 +115,7 @@ export class StubRouter {
       const { serveMail } = await import("./mail/entry.ts");
       const mailbox = stubs.openMailbox(place);
       // Python's `starttls()` fails unless the server offers it. Nodemailer needs no offer.
-      mailbox.offersStartTls ||= place === ANY_MAIL_HOST && !this.options.usesNodemailer;
+      mailbox.offersStartTls ||= !(place in stubs.services) && !this.options.usesNodemailer;
       return serveMail(mailbox, this.tls.certificate, this.options.usesNodemailer);
     }
     const http = createServer(toRequestListener((request) => stubs.answer(place, request), fail));
@@ -142,7 +142,7 @@ export class StubRouter {
       isNodeOnly && this.nameServer
         ? ""
         : `http://${LOOPBACK}:${await ports.listen((socket) => this.accept(socket, sender))}`;
-    const mail = redirects.find(({ place }) => stubs.isMailHost(place));
+    const mail = redirects.find(({ place }) => place in stubs.services && stubs.isMailHost(place));
     const [file, others = ""] = [join(folder, `${sender.name}.pem`), inherited.NODE_EXTRA_CA_CERTS];
     writeFileSync(file, this.tls.ca + (existsSync(others) ? readFileSync(others, "utf8") : ""));
     const variables = {

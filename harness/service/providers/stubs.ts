@@ -1,20 +1,21 @@
-import type { ReceivedCall, StandIn, StandInTools, StubOptions } from "../../contracts/app-scenario.ts";
+import type { ProviderOptions, ReceivedCall, StandInTools } from "../../contracts/app-scenario.ts";
 import { isTelemetryHost } from "../../core/host-names.ts";
-import { parseBody, type Tables } from "../data/outcome.ts";
+import type { Tables } from "../data/outcome.ts";
 import { createClient } from "../scenario/client.ts";
 import type { LoadedScenario } from "../scenario/load.ts";
 import { RESPONSE_TIMEOUT_MS, type Testbed } from "../scenario/testbed.ts";
 import type { ScenarioTrial } from "../scenario/trial.ts";
-import { ANY_MAIL_HOST, ANY_WEB_HOST, answerWithSuccess, isIncidental } from "./default-stub.ts";
+import { formatRoute, isMail, isReadOnly, nameCall, readContent } from "./calls.ts";
+import { ANY_MAIL_HOST, answerWithSuccess, isIncidental, refuse } from "./default-stub.ts";
 import {
   findIdempotencyKey,
   findImplicitKey,
-  formatRoute,
   haveSameParameters,
   type IdempotencyKey,
-  isReadOnly,
-  rejectReusedKey,
+  isReplayed,
+  rejectKnownKey,
 } from "./idempotency-keys.ts";
+import { PROVIDERS } from "./providers.ts";
 
 type WebhookArguments = Parameters<StandInTools["callBack"]>;
 
@@ -36,18 +37,20 @@ export interface Mailbox {
   add(mail: ReceivedCall): unknown;
 }
 
-/** `error`: the provider refuses the call for now. `lost reply`: it carries the call out, but the connection breaks. */
-export type ProviderFault = "error" | "lost reply";
+/** `error` and `rate limit`: the provider refuses the call for now. `lost reply`: it carries the call out, but the connection breaks. */
+export type ProviderFault = "error" | "rate limit" | "lost reply";
 
 /** A call or an email that changes something outside. */
 export interface OutsideEffect {
   /** Such as `POST api.resend.com/emails` or `mail to ann@example.com`. */
   identity: string;
-  key?: string | undefined;
+  call: ReceivedCall;
+  /** How the provider would recognize a repeat of this call. */
+  providerKey: IdempotencyKey | undefined;
 }
 
-export const nameCall = (call: ReceivedCall): string =>
-  call.method === "MAIL" ? `mail to ${new URL(call.url).pathname}` : formatRoute(call);
+/** The SMTP servers that the default stub tells apart, because the table of providers knows them. */
+const KNOWN_MAIL_HOSTS = PROVIDERS.flatMap(({ mailHosts = [] }) => mailHosts);
 
 const serviceUnavailable = (): Response => Response.json({ error: "Service Unavailable" }, { status: 503 });
 
@@ -70,8 +73,8 @@ export class Stubs {
   hasCallback = false;
   /** True while the user's tests run. Stubs then ignore idempotency keys, because unrelated tests often reuse the same key. */
   isRecordingTests = false;
-  /** If set, receives each effect before its reply. The listener then deduplicates by key, which lets it do so across restored snapshots. */
-  onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  /** If set, receives each effect before its reply. The listener then keeps track of keys, which lets it do so across restored snapshots, and may reject the call. */
+  onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | Response | undefined>) | undefined;
   private readonly ignored: readonly string[];
   /** Whether hosts without a stub of their own get the default one. */
   readonly hasDefaults: boolean;
@@ -106,16 +109,17 @@ export class Stubs {
     if (this.shouldInjectFailure(host)) return serviceUnavailable();
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
-    const service = host === ANY_WEB_HOST ? answerWithSuccess : (this.services[host] as StandIn | StubOptions);
-    const stub = typeof service === "function" ? { answer: service } : service;
+    const { answer, ...stub } = this.findStub(host);
     const callbacks: WebhookArguments[] = [];
     const execute = async () =>
-      await stub.answer(request, { callBack: (...callback) => void callbacks.push(callback) });
-    const implicitKey = host === ANY_WEB_HOST ? findImplicitKey(call) : undefined;
-    const key = this.isRecordingTests ? undefined : (findIdempotencyKey(call, stub) ?? implicitKey);
+      typeof answer === "function"
+        ? await answer(request, { callBack: (...callback) => void callbacks.push(callback) })
+        : answerWithSuccess(call);
+    const key = this.findKey(call, new URL(url).hostname, stub);
     if (this.onEffect && this.isEffect(call)) {
-      const fault = await this.onEffect({ identity: nameCall(call), key: key?.id });
-      if (fault === "error") return serviceUnavailable();
+      const fault = await this.onEffect({ identity: nameCall(call), call, providerKey: key });
+      if (fault === "error" || fault === "rate limit") return refuse(call, fault === "error" ? 503 : 429);
+      if (fault instanceof Response) return fault;
       const response = await execute();
       if (fault) throw new Error("The reply is lost.");
       return response;
@@ -124,6 +128,16 @@ export class Stubs {
     const response = await (key ? this.executeOnce(call, key, execute) : execute());
     for (const callback of callbacks) await this.planCallback(callback);
     return response;
+  }
+
+  private findStub(host: string): ProviderOptions {
+    const service = this.services[host] ?? {};
+    return typeof service === "object" ? service : { answer: service };
+  }
+
+  private findKey(call: ReceivedCall, hostname: string, stub: ProviderOptions): IdempotencyKey | undefined {
+    if (this.isRecordingTests) return undefined;
+    return findIdempotencyKey(call, hostname, stub) ?? (this.hasDefaults ? findImplicitKey(call) : undefined);
   }
 
   /** Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its response or are rejected. */
@@ -139,12 +153,11 @@ export class Stubs {
       await earlier.at(-1)?.response;
       const first = earlier.find((other) => other?.state === "executed");
       const saved = await first?.response;
-      if (first && saved && (await key.replays(saved))) {
-        if (!key.rejectsChangedParameters || haveSameParameters(first.call, call)) return saved.clone();
-        own.state = "rejected";
-        return rejectReusedKey();
+      if (first && saved && !key.overwrites && (await isReplayed(key, saved))) {
+        if (key.rejectChange && !haveSameParameters(first.call, call)) own.state = "rejected";
+        return rejectKnownKey(key, call, first.call) ?? saved.clone();
       }
-      // Count a failed call and its retry with the same idempotency key as one effect.
+      // Count a failed or overwritten call and its successor as one effect.
       if (first) first.state = "duplicate";
       own.state = "executed";
       return await execute();
@@ -161,27 +174,49 @@ export class Stubs {
     ];
   }
 
-  /** The hosts that deduplicated a call by its header, although their stubs do not declare that the provider does so. */
+  private listDuplicates(): IdempotentCall[] {
+    return this.received
+      .flatMap((call) => this.keyedCalls.get(call) ?? [])
+      .filter(({ state }) => state === "duplicate");
+  }
+
+  /** The hosts that deduplicated a call by its header, although neither their stubs nor the table of providers say that they do. */
   listAssumedIdempotent(): string[] {
-    const hosts = this.received.flatMap((call) => {
-      const keyed = this.keyedCalls.get(call);
-      return keyed?.state === "duplicate" && !keyed.key.isDeclared ? new URL(call.url).host : [];
-    });
-    return [...new Set(hosts)];
+    const assumed = this.listDuplicates().filter(({ key }) => key.isAssumed);
+    return [...new Set(assumed.map(({ call }) => this.mailHosts.get(call) ?? new URL(call.url).host))];
+  }
+
+  /** The conditions on which repeated calls have counted once. */
+  listConditions(): string[] {
+    return [...new Set(this.listDuplicates().flatMap(({ key }) => key.condition ?? []))];
+  }
+
+  /** The hosts that get a route of their own. */
+  listHosts(): string[] {
+    const own = Object.keys(this.services);
+    const isOwn = (host: string) => own.some((place) => place.split(":", 1)[0] === host);
+    return [...own, ...(this.hasDefaults ? KNOWN_MAIL_HOSTS.filter((host) => !isOwn(host)) : [])];
   }
 
   isMailHost(host: string): boolean {
-    return host === ANY_MAIL_HOST || typeof this.services[host] === "string";
+    if (host in this.services) return typeof this.findStub(host).answer === "string";
+    return host === ANY_MAIL_HOST || KNOWN_MAIL_HOSTS.includes(host);
   }
 
   openMailbox(host: string): Mailbox {
+    const stub = this.findStub(host);
+    const hostname = host.split(":", 1)[0]!;
     return {
-      offersStartTls: this.services[host] === "smtp-starttls",
+      offersStartTls: stub.answer === "smtp-starttls",
       shouldInjectFailure: () => this.shouldInjectFailure(host),
       add: (mail) => {
-        this.mailHosts.set(mail, host === ANY_MAIL_HOST ? "mail" : host.split(":", 1)[0]!);
+        this.mailHosts.set(mail, host in this.services ? hostname : "mail");
         this.received.push(mail);
-        return this.isEffect(mail) ? this.onEffect?.({ identity: nameCall(mail) }) : undefined;
+        const key = this.findKey(mail, hostname, stub);
+        if (this.onEffect && this.isEffect(mail))
+          return this.onEffect({ identity: nameCall(mail), call: mail, providerKey: key });
+        if (key) void this.executeOnce(mail, key, async () => new Response());
+        return undefined;
       },
     };
   }
@@ -194,7 +229,7 @@ export class Stubs {
   isEffect(call: ReceivedCall): boolean {
     const { host, hostname, pathname } = new URL(call.url);
     if (isReadOnly(call) || isTelemetryHost(pathname)) return false;
-    const names = call.method === "MAIL" ? ["mail"] : [host, hostname, formatRoute(call)];
+    const names = isMail(call) ? ["mail"] : [host, hostname, formatRoute(call)];
     return !this.hasDefaults || !(isIncidental(call) || names.some((name) => this.isIgnored(name)));
   }
 
@@ -247,23 +282,19 @@ export class Stubs {
   listCalls(): Tables {
     const tables: Tables = {};
     for (const [index, call] of this.received.entries()) {
-      const { url, method, headers, body } = call;
-      const { hostname, pathname, search } = new URL(url);
       const keyed = this.keyedCalls.get(call);
-      if (!this.isEffect(call) || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
-      const isMail = method === "MAIL";
-      const name = isMail ? "mail" : formatRoute(call);
-      const row = isMail
-        ? { to: pathname, subject: headers.subject ?? "", body }
-        : { path: pathname + search, body: parseBody(body, headers["content-type"]) };
+      // A job that gets a key rejected has failed, although the call had no effect.
+      const counts = !keyed || keyed.state === "executed" || (keyed.state === "rejected" && this.hasDefaults);
+      if (!this.isEffect(call) || index < this.setupCallCount! || !counts) continue;
+      const name = formatRoute(call);
       tables[name] ??= {
         source: "calls",
         rows: [],
-        host: this.mailHosts.get(call) ?? hostname,
+        host: this.mailHosts.get(call) ?? new URL(call.url).hostname,
         hasIdempotencyKeys: true,
       };
-      tables[name].hasIdempotencyKeys &&= keyed !== undefined;
-      tables[name].rows.push(row);
+      tables[name].hasIdempotencyKeys &&= keyed?.state === "executed";
+      tables[name].rows.push(readContent(call));
     }
     return tables;
   }

@@ -24,12 +24,14 @@ export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undef
   return needsRetries(plan) ? WITH_RETRIES : plan.work.jobOptions;
 }
 
+/** The condition of a pass that needed the retries which Holdfast gave the job. Undefined if the user's own producer or options chose them. */
+export const describeRetryCondition = (plan: AppPlan): string | undefined =>
+  getsOrdinaryRetries(plan) && plan.work.from === "bullmq" && !plan.work.jobOptions
+    ? `your producer sets ${BULLMQ_ATTEMPTS} attempts`
+    : undefined;
+
 export function describeRetries(plan: AppPlan): Assumption | undefined {
-  if (getsOrdinaryRetries(plan) && plan.work.from === "bullmq" && !plan.work.jobOptions) {
-    const message = `Your producer gives jobs ${BULLMQ_ATTEMPTS} attempts. With BullMQ's default of one, any error loses the job.`;
-    return { name: "job-options", message, override: "--job-options" };
-  }
-  if (!needsRetries(plan)) return undefined;
+  if (!needsRetries(plan) || getsOrdinaryRetries(plan)) return undefined;
   const message = `Holdfast assumed that your producer enables retries, and added the jobs with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
   return { name: "job-options", message, override: "--job-options" };
 }

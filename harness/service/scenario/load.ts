@@ -12,13 +12,14 @@ export type LoadedScenario = AppScenario<unknown> & {
 };
 
 const functionSchema = z.custom((value) => typeof value === "function", "must be a function");
+const answerSchema = z.union([z.literal(["smtp", "smtp-starttls"]), functionSchema]);
 const stubOptionsSchema = z.strictObject({
-  answer: functionSchema,
+  answer: answerSchema.optional(),
   idempotencyKey: functionSchema.optional(),
   rejectsChangedParameters: z.boolean().optional(),
 });
 const stubSchema = z.union(
-  [z.literal(["smtp", "smtp-starttls"]), functionSchema, stubOptionsSchema],
+  [answerSchema, stubOptionsSchema],
   'must be a function, "smtp", "smtp-starttls", or { answer(request), idempotencyKey(call), rejectsChangedParameters }',
 );
 const scenarioSchema = z.strictObject({

@@ -5,6 +5,7 @@ import { LOOPBACK_HOST } from "../../../core/host-names.ts";
 import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
+import { describeReusedKey } from "../../../service/providers/idempotency-keys.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
 import { hasJobIn, listBullQueues, readFailure } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
@@ -106,6 +107,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
     const advice =
       refusal ??
+      stubs.listReusedKeys().map(describeReusedKey)[0] ??
       (call
         ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
         : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);

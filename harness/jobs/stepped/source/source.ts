@@ -12,7 +12,7 @@ import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { type AppPlan, formatCheckFlag } from "../../../service/plan.ts";
-import { nameCall } from "../../../service/providers/stubs.ts";
+import { nameCall } from "../../../service/providers/calls.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
 import {
   describeQueueData,

@@ -82,9 +82,7 @@ const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox):
       .then(async (chunks) => add(await readMail(recipients, Buffer.concat(chunks))))
       .then(
         (fault) =>
-          done(
-            fault === "error" ? toSmtpError(TRY_LATER_CODE) : fault === "lost reply" ? toSmtpError(HANG_UP_CODE) : null,
-          ),
+          done(typeof fault === "string" ? toSmtpError(fault === "lost reply" ? HANG_UP_CODE : TRY_LATER_CODE) : null),
         done,
       );
   },

@@ -44,7 +44,12 @@ test.each([
     judge.learnFromRerun(done([2]));
     judge.learnFromClaim(states[0], after(done([5], [mail], 2)));
     const mismatch = judge.compare({ snapshot: claimed, effectsBefore: earlier }, after(recovered));
-    expect(Object.values(mismatch).map((all) => all.map(({ subject }) => subject))).toEqual([missing, repeated]);
+    expect(Object.values(mismatch).map((all) => all.map(({ subject }) => subject))).toEqual([
+      missing,
+      repeated,
+      [],
+      [],
+    ]);
   },
 );
 

@@ -20,7 +20,6 @@ function report(steps, { source = "output", isPartial = false } = {}) {
     crashSteps: { steps, isPartial },
     outcomes,
     deliveries: {},
-    keyedCalls: [],
     leftOut: [],
   });
 }

@@ -1,0 +1,110 @@
+// The replies of providers whose SDKs need more than a JSON object with an id. test/long/provider-sdks.test.ts gives each to its SDK.
+import { createHash } from "node:crypto";
+import type { ReceivedCall } from "../../contracts/app-scenario.ts";
+import type { Row } from "../data/outcome.ts";
+import { readBody, readContent, readFields } from "./calls.ts";
+
+const md5 = (text: string): string => createHash("md5").update(text).digest("hex");
+
+/** A message id of 32 hex digits. It depends only on the content, so that stored copies are equal between runs, and differ between jobs. */
+export const makeId = (call: ReceivedCall, index = 0): string => md5(JSON.stringify([readContent(call), index]));
+
+export const makeUuid = (call: ReceivedCall, index = 0): string =>
+  makeId(call, index).replace(/(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-");
+
+const readPath = ({ url }: ReceivedCall): string => new URL(url).pathname;
+
+export const listItems = (value: unknown): Row[] => (Array.isArray(value) ? value.map(Object) : []);
+
+const toXml = (text: string, status = 200): Response =>
+  new Response(text, { status, headers: { "content-type": "text/xml" } });
+
+/** The operation of an AWS call in the JSON protocol or the query protocol. */
+export const readAwsAction = (call: ReceivedCall): string =>
+  call.headers["x-amz-target"]?.split(".").at(-1) ?? String(readFields(call).Action ?? "");
+
+/** The query protocol of AWS expects XML that is named after the action. */
+export function replyAsAws(call: ReceivedCall, result = `<MessageId>${makeUuid(call)}</MessageId>`): Response {
+  const action = readFields(call).Action;
+  if (typeof action !== "string") return Response.json({ MessageId: makeUuid(call) });
+  return toXml(`<${action}Response><${action}Result>${result}</${action}Result></${action}Response>`);
+}
+
+export function refuseAsAws(call: ReceivedCall, status: number): Response {
+  const [code, message] =
+    status === 429 ? ["ThrottlingException", "Rate exceeded"] : ["ServiceUnavailable", "Try later"];
+  if (call.headers["content-type"]?.includes("json") && call.method === "POST")
+    return Response.json({ __type: code, message }, { status });
+  const error = `<Error><Code>${code}</Code><Message>${message}</Message></Error>`;
+  return toXml(readAwsAction(call) ? `<ErrorResponse>${error}</ErrorResponse>` : error, status);
+}
+
+/** SQS clients verify the digest of each message. */
+export function replyAsSqs(call: ReceivedCall): Response {
+  const fields = readFields(call);
+  const describe = ({ Id, MessageBody }: Row, index = 0) => ({
+    Id,
+    MessageId: makeUuid(call, index),
+    MD5OfMessageBody: md5(String(MessageBody)),
+  });
+  const { MessageId, MD5OfMessageBody } = describe(fields);
+  if (fields.Action)
+    return replyAsAws(
+      call,
+      `<MessageId>${MessageId}</MessageId><MD5OfMessageBody>${MD5OfMessageBody}</MD5OfMessageBody>`,
+    );
+  if (fields.Entries) return Response.json({ Successful: listItems(fields.Entries).map(describe), Failed: [] });
+  const QueueUrl = fields.QueueName && `https://${new URL(call.url).host}/000000000000/${fields.QueueName}`;
+  return Response.json({ MessageId, MD5OfMessageBody, QueueUrl });
+}
+
+export const replyAsS3 = ({ body }: ReceivedCall): Response =>
+  new Response(null, { headers: { etag: `"${md5(body)}"` } });
+
+export const replyAsResend = (call: ReceivedCall): Response =>
+  Response.json(
+    readPath(call).endsWith("/batch")
+      ? { data: listItems(readBody(call)).map((_, index) => ({ id: makeUuid(call, index) })) }
+      : { id: makeUuid(call) },
+  );
+
+export function replyAsPostmark(call: ReceivedCall): Response {
+  const body = readBody(call);
+  const accept = ({ To }: Row, index = 0) => ({
+    ...{ To, MessageID: makeUuid(call, index), ErrorCode: 0, Message: "OK" },
+    SubmittedAt: "2026-01-01T00:00:00Z",
+  });
+  const isBatch = readPath(call).includes("/batch");
+  return Response.json(isBatch ? listItems(readFields(call).Messages ?? body).map(accept) : accept(Object(body)));
+}
+
+export const replyAsSlack = (call: ReceivedCall): Response =>
+  new URL(call.url).hostname.startsWith("hooks.")
+    ? new Response("ok")
+    : Response.json({
+        ok: true,
+        channel: readFields(call).channel,
+        ts: `1700000000.${String(Number.parseInt(makeId(call).slice(0, 4), 16)).padStart(6, "0")}`,
+      });
+
+const EMBEDDING_DIMENSIONS = 1_536;
+
+export function replyAsOpenAi(call: ReceivedCall): Response {
+  const { model, input, dimensions = EMBEDDING_DIMENSIONS, encoding_format: encoding } = readFields(call);
+  const text = /"type": ?"json_(object|schema)"/.test(call.body) ? "{}" : "stub";
+  const usage = { prompt_tokens: 1, completion_tokens: 1, input_tokens: 1, output_tokens: 1, total_tokens: 2 };
+  const common = { id: makeId(call), model, usage };
+  if (readPath(call).endsWith("/embeddings")) {
+    const vector = new Float32Array(Number(dimensions)).fill(0.5);
+    const embedding = encoding === "base64" ? Buffer.from(vector.buffer).toString("base64") : [...vector];
+    const data = [input].flat().map((_, index) => ({ object: "embedding", index, embedding }));
+    return Response.json({ ...common, object: "list", data });
+  }
+  if (readPath(call).endsWith("/responses")) {
+    const content = [{ type: "output_text", text, annotations: [] }];
+    const output = [{ type: "message", role: "assistant", status: "completed", content }];
+    return Response.json({ ...common, object: "response", status: "completed", output });
+  }
+  const choices = [{ index: 0, finish_reason: "stop", message: { role: "assistant", content: text } }];
+  return Response.json({ ...common, object: "chat.completion", choices });
+}
