@@ -9,6 +9,8 @@ export const HARMS = {
   "key reused": { check: "duplicates", class: "worker ended", text: "reuses an idempotency key with other content" },
   late: { check: "recovery", class: "slow recovery", text: "misses the deadline of --recover-within" },
   "blocks the queue": { check: "recovery", class: "stuck data", text: "blocks all later jobs" },
+  "forbidden line": { check: "never", class: "forbidden line", text: "prints a forbidden line" },
+  "check failed": { check: "check", class: "check failed", text: "fails the check" },
 };
 export type Harm = keyof typeof HARMS;
 

@@ -13,6 +13,8 @@ interface WorkersOptions {
   recorder: Pick<Recorder, "noteStart" | "noteEnd" | "noteWorker">;
   cwd: string;
   workers: number;
+  /** The workers that start only with `startLate`. */
+  late?: readonly number[] | undefined;
   programOf(worker: number): Pick<ProgramOptions, "command" | "env">;
   /** The file in which the output of a worker is kept. */
   logOf(worker: number): string;
@@ -25,6 +27,9 @@ interface WorkersOptions {
 export interface Workers {
   /** The workers, as faults see them. */
   readonly all: readonly FaultWorker[];
+  /** The workers that have not been started yet. */
+  listLate(): number[];
+  startLate(): void;
   pidOf(worker: number): number | undefined;
   /** True from the moment at which the run tells a worker to end, until its next process starts. */
   isEnding(worker: number): boolean;
@@ -148,10 +153,12 @@ export function startWorkers(options: WorkersOptions): Workers {
     for (const one of all) startAfter(one);
   }
 
-  for (let worker = 1; worker <= count; worker++) start(worker, 1);
+  const numbers = files.map((_, index) => index + 1);
+  const listLate = () => numbers.filter((worker) => !processes.has(worker));
+  for (const worker of numbers) if (!options.late?.includes(worker)) start(worker, 1);
   return {
     broken,
-    all: [...processes.keys()].map((worker) => ({
+    all: numbers.map((worker) => ({
       name: `worker:${worker}`,
       stop: () => processOf(worker).program.stop(),
       resume: async () => processOf(worker).program.resume(),
@@ -162,8 +169,12 @@ export function startWorkers(options: WorkersOptions): Workers {
       setCpuLoad: refuseInside,
       block: refuseInside,
     })),
-    pidOf: (worker) => processOf(worker).program.pid,
-    isEnding: (worker) => processOf(worker).isMeantToEnd,
+    listLate,
+    startLate() {
+      if (!isOver) for (const worker of listLate()) start(worker, 1);
+    },
+    pidOf: (worker) => processes.get(worker)?.program.pid,
+    isEnding: (worker) => processes.get(worker)?.isMeantToEnd ?? true,
     lastLines: () => linesOf.get(lastWriter) ?? [],
     restart: (meanwhile) => replaceAll((one) => terminate(one, STOP_GRACE_MS), meanwhile),
     crash: (meanwhile) => replaceAll(kill, meanwhile),

@@ -1,5 +1,8 @@
 // test/gate/promises.test.ts runs the whole worker test on the example. test/long/worker-test.test.ts has each defect with its fix.
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
+import { folderForTest } from "../support/run-harness.ts";
 import { runMailer, runWorkerTest } from "../support/run-worker-test.ts";
 
 const QUICK = ["--background-within", "500ms"];
@@ -61,6 +64,16 @@ test.each([
   const { exitCode, text } = await runMailer(`plain http ${traits}`, "--start-within", "15s");
   expect(text).toMatch(/worker-\d connects to Redis with TLS.*Turn TLS off/);
   expect(exitCode, text).toBe(2);
+});
+
+test.each(["PATH", "SENDMAIL"])("a sendmail program that %s names is never run", async (variable) => {
+  const folder = folderForTest();
+  const [program, spool] = [join(folder, "sendmail"), join(folder, "spool")];
+  writeFileSync(program, `#!/bin/sh\ncat >> ${spool}\n`, { mode: 0o755 });
+  const value = variable === "PATH" ? `${folder}:${process.env.PATH}` : program;
+  const { result, text } = await runMailer("plain sendmail", "--env", `${variable}=${value}`, ...QUICK);
+  expect([result.status, existsSync(spool)], text).toEqual(["unknown", false]);
+  expect(text).toContain("The job ran sendmail");
 });
 
 test("a worker is tested if only connections that its job does not need use TLS or send no RESP", async () => {

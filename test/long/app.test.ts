@@ -80,6 +80,7 @@ test.concurrent.for([
   { what: "first sends a Redis command", variables: ["ASKS=1"] },
   { what: "has a short lease", variables: ["ASKS=1", "LEASE_MS=4000"] },
   { what: "is named by a bare number", variables: ["ASKS=1", "NAMES=numbers"] },
+  { what: "writes nothing of its payload", variables: ["ASKS=1", "NAMES=hashes", "LEASE_MS=4000"] },
 ])(
   "harness app waits for a job's write to --effect-file before it kills the worker, and so finds the duplicate even if the job $what",
   async ({ variables }, { expect }) => {
@@ -87,17 +88,6 @@ test.concurrent.for([
     expect(states["exactly once"], why).toBe("violated");
   },
 );
-
-test.concurrent("a kill that cannot be timed after the worker's own effect is UNKNOWN, and the advised --workers 1 finds the duplicate", async ({
-  expect,
-}) => {
-  const variables = ["ASKS=1", "NAMES=hashes", "LEASE_MS=4000"];
-  const several = await killAfterLogLine(variables);
-  expect(several.exitCode, several.why).toBe(2);
-  expect(several.why).toMatch(/worker-kill is not known to have hit between .* Add --workers 1/);
-  const one = await killAfterLogLine(variables, "--workers", "1");
-  expect(one.states["exactly once"], one.why).toBe("violated");
-});
 
 const stages = `node ${fixture("leased-stages.mjs")}`;
 const killStages = ["--start", `${stages} add`, "--only-faults", "worker-kill"];
@@ -110,6 +100,14 @@ test.concurrent("harness app kills a pipeline's second stage after its effect, a
   const roles = ["--role", `pack=${stages} pack`, "--role", `ship=${stages} ship`];
   const { states, why } = await runApp([...killStages, ...effects, ...roles], []);
   expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("one role's safe effect does not hide another role's duplicate", async ({ expect }) => {
+  const effects = ["--effect-command", `${stages} list`, "--env", "ATOMIC=1", "--env", "LABELS=1"];
+  const roles = ["--role", `pack:2=${stages} pack`, "--role", `ship=${stages} ship`];
+  const { result, why } = await runApp([...killStages, ...effects, ...roles], []);
+  const harmed = result?.trials?.filter(({ harm }) => harm === "violation").map(({ role }) => role);
+  expect([...new Set(harmed)], why).toEqual(["pack"]);
 });
 
 test.concurrent("harness app does not add a batch with the same ids while a killed worker's job is still leased", async ({

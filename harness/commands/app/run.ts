@@ -42,7 +42,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
   return await recordRun({ kind: "app", request, io }, async (run) => {
     const { plan, externalServer, config, replay, replayAll } = request;
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
-    const seen: WorkerObservations = { deliveries: {}, outcomes: {}, leftOut: [] };
+    const seen: WorkerObservations = { deliveries: {}, outcomes: {}, checkFailures: [], leftOut: [] };
     let timed: TimedObservations = { armRounds: [], faults: [], faultsReason: null };
     const hasSteppedRows = listSteppedFaults(plan).length > 0;
     function resultOf(interrupted?: string): AppResult {

@@ -77,9 +77,18 @@ async function injectFaults(
   prepared: PreparedJob,
   show: ShowActivity,
 ): Promise<void> {
+  const { checks, options } = prepared.job.testbed.deployment;
+  function noteCheckFailures(fault: StagedFault | null): void {
+    // A check that has failed once would say nothing new about a later fault.
+    for (const failure of checks.takeFailures())
+      if (!seen.checkFailures.some(({ check }) => check === failure.check))
+        seen.checkFailures.push({ ...failure, fault });
+  }
+
   function noteOutcome(fault: StagedFault, outcome: CrashStep[] | Obstacle): void {
     if (Array.isArray(outcome)) for (const step of outcome) addSource(step, io.cwd);
     seen.outcomes[fault] = outcome;
+    noteCheckFailures(fault);
     saveProgress();
   }
 
@@ -93,6 +102,9 @@ async function injectFaults(
     return listCrashes(crashSteps);
   }
 
+  noteCheckFailures(null);
+  if (options.plan.check !== undefined && !checks.hasCommand)
+    seen.leftOut.push("--check while one job is stepped (it fails after that job, even without a fault)");
   const { effects } = prepared.job.recording.finished;
   seen.library = prepared.job.recording.library?.name;
   if (effects.length > MAX_FAULTED_CALLS && seen.job?.calls.length)

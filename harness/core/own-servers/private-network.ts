@@ -2,6 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { UnavailableError } from "../errors.ts";
 import { runCommand } from "../run-command.ts";
+import { SENDMAIL_SCRIPT, USUAL_SENDMAIL_PATHS } from "./sendmail.ts";
 
 /** The loopback address of a private network's name server, and of the default stubs to which it resolves every name. */
 export const STUB_ADDRESS = "127.78.0.1";
@@ -17,8 +18,8 @@ export function markProcessAsInPrivateNetwork(): void {
 }
 
 /**
- * The namespace setup script. It enables loopback, and mounts over common database Unix sockets, which a network
- * namespace does not isolate. Where it can, it also lets the run answer DNS queries and serve stubs on ports such as 443.
+ * The namespace setup script. It enables loopback, and mounts over common database Unix sockets and `sendmail`, which a
+ * network namespace does not isolate. Where it can, it also lets the run answer DNS queries and serve stubs on ports such as 443.
  */
 const PREPARE = `(
   set -e
@@ -37,6 +38,14 @@ const PREPARE = `(
     mount -n --bind "$resolver" /etc/resolv.conf 2> /dev/null || true
     rm "$resolver"
   fi
+  for path in ${USUAL_SENDMAIL_PATHS.join(" ")}; do
+    if [ -f "$path" ] && script=$(mktemp); then
+      printf %s '${SENDMAIL_SCRIPT}' > "$script"
+      chmod 755 "$script"
+      mount -n --bind "$script" "$path"
+      rm "$script"
+    fi
+  done
 )
 [ $? = 0 ] && exec "$@"`;
 

@@ -3,6 +3,7 @@
 import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { keyPattern } from "../../redis/commands.ts";
+import { listWorkers } from "../../service/plan.ts";
 import type { HeldLock } from "../../service/record/activity.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
@@ -66,7 +67,10 @@ export async function armTargetedFaults(
     hasBacklog,
     ending,
   };
-  const workers = testbed.workers.all.map((_, index) => new HeldWorker(state, index + 1));
+  const late = testbed.workers.listLate();
+  const workers = listWorkers(testbed.plan).flatMap((worker) =>
+    late.includes(worker) ? [] : new HeldWorker(state, worker),
+  );
   await Promise.all(workers.map((worker) => worker.forwardReplies()));
   const watching = Promise.all(workers.map((worker) => watchWorker(state, worker)));
   until(ending, () => areJobsUsedUp(testbed) || isLockedOut(state), Number.POSITIVE_INFINITY).then(
@@ -106,6 +110,7 @@ async function watchWorker(state: Injections, worker: HeldWorker): Promise<void>
         waiting.splice(waiting.indexOf(aim), 1);
         const { over } = await injectInJob(state, worker, aim);
         state.lastHitNs = journal.now();
+        if (aim.at === "effect") testbed.workers.startLate();
         await worker.openGates();
         await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
         freeNs = journal.now();

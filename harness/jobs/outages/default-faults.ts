@@ -198,7 +198,8 @@ function listWorkerTrials(processType: Role, { plan, profile, clock }: FaultPlan
     },
     workers.length > 1 &&
       aimed("worker-stop", `for=${formatMs(pauseMs)}, target=worker`, { at: "last read", endsWhenTakenOver: true }),
-    kills,
+    // An effect that names no worker is known to be the target's only if no other worker can have had it.
+    { ...kills, lateWorkers: isConsumer && profile.effectWorkers.includes(0) ? workers.slice(1) : undefined },
     aimed("reset", "for=1ms, target=client", { at: "take" }),
     aimed("partition", `direction=replies, for=${formatMs(LONGER_THAN_CLIENT_TIMEOUT_MS)}, target=client`, {
       at: "take",

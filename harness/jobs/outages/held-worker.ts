@@ -1,12 +1,11 @@
 // Holds back one worker's traffic in the proxy, so that its job can be advanced one round trip at a time.
 
 import type { FaultWorker } from "../../faults/fault.ts";
-import { hasSelfReportedEffects } from "../../service/plan.ts";
+import { hasSelfReportedEffects, listRoles } from "../../service/plan.ts";
 import type { HeldLock } from "../../service/record/activity.ts";
-import type { SteppedEffect } from "../../service/record/events.ts";
+import { listEffects, type SteppedEffect } from "../../service/record/events.ts";
 import type { Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import { watchEffectsOf } from "./effect-author.ts";
 import type { Targeting } from "./fault-points.ts";
 import { parseFault, type RealTestbed, until } from "./testbed.ts";
 
@@ -127,30 +126,57 @@ export class HeldWorker {
    * that no side effect preceded it, because the job's lease keeps running.
    */
   async advanceToEffect(): Promise<SteppedEffect> {
+    const others = this.listPossibleAuthors();
+    await Promise.all(others.map((other) => other.stop().catch(() => {})));
+    try {
+      return (await this.stepUntilEffect()) ? "own" : "none";
+    } finally {
+      await Promise.all(others.map((other) => other.resume()));
+    }
+  }
+
+  /**
+   * Lists the running workers whose effects could be taken for this worker's, because a row or a line in a file does not name its author.
+   * The run of a cron job has only one worker, which claimed it.
+   */
+  private listPossibleAuthors(): FaultWorker[] {
+    const { plan, profile, workers, ticker } = this.targeting.testbed;
+    if (ticker || !profile.effectWorkers.includes(0)) return [];
+    const numbers = listRoles(plan).flatMap((role) => role.workers);
+    return numbers.flatMap((other) =>
+      other === this.worker || workers.isEnding(other) ? [] : workers.all[other - 1]!,
+    );
+  }
+
+  private async stepUntilEffect(): Promise<boolean> {
     const { testbed, takesTurns } = this.targeting;
-    const { plan, profile, observation, journal, clock, signal } = testbed;
+    const { plan, profile, observation, recorder, journal, clock, signal } = testbed;
     // A logger may write a job's line after the job has sent its acknowledgement.
     const gates = new Map([[this.requests, hasSelfReportedEffects(plan) ? MAX_STDOUT_LAG_MS * clock.slowdown() : 0]]);
     if (this.statements && (profile.claims || takesTurns)) gates.set(this.statements, 0);
     for (const gate of gates.keys()) await gate.close();
-    // Read the side effects of this worker's earlier jobs first, because those jobs have been acknowledged.
+    // Read the side effects of earlier jobs first, including the writes that suspended workers had already sent.
+    await observation.caughtUp();
     await observation.effects.caughtUp();
-    const readEffect = watchEffectsOf(testbed, this.worker);
+    const earlierEvents = recorder.events.length;
+    const hasEffect = () =>
+      listEffects(recorder.events.slice(earlierEvents)).some(({ worker }) => worker === this.worker || worker === 0);
+    const mayBeDone = () => !plan.effects || hasEffect();
     await this.replies.open();
 
     const limitNs = (2 * profile.jobMs + EXTRA_EFFECT_WAIT_MS) * clock.slowdown() * 1e6;
     let [roundTrips, waitsSinceNs] = [0, journal.now()];
     const step = async (): Promise<boolean> => {
       for (const [gate, lagMs] of gates) {
-        if (readEffect() !== "none" || !(await gate.hasHeldRequestsFor(lagMs))) continue;
-        await this.forwardRequestsUnless(() => readEffect() !== "none", gate);
+        if (mayBeDone() || !(await gate.hasHeldRequestsFor(lagMs))) continue;
+        await this.forwardRequestsUnless(mayBeDone, gate);
         if (++roundTrips <= MAX_AWAITED_ROUND_TRIPS) waitsSinceNs = journal.now();
       }
-      return readEffect() === "own" || journal.now() - waitsSinceNs > limitNs;
+      return hasEffect() || journal.now() - waitsSinceNs > limitNs;
     };
     await until(signal, step, Number.POSITIVE_INFINITY, POLL_MS);
     this.heldSinceNs = journal.now();
-    return readEffect();
+    return hasEffect();
   }
 
   /**

@@ -14,8 +14,6 @@ interface JobCommandLog {
   note(request: Request): void;
   /** Returns the commands that mention these jobs, as events. The side effects of finished jobs (`effects`) show how job ids appear in Redis. */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
-  /** Returns a function that finds the worker that last claimed a job or wrote about it. It gives undefined if no write mentions the job. */
-  findOwners(effects: readonly HistoryEvent[]): (job: string) => number | undefined;
   /** Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains its name. */
   listWrites(
     tick: TrackedJob,
@@ -34,8 +32,6 @@ export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 interface JobRequest {
   request: Request;
   deliversJob: boolean;
-  /** True if the job is a bare number that only occurs among the command's values, where it could as well be a count. */
-  mayBeCoincidence?: boolean;
 }
 
 /** The size limit for the stored commands. Above it, the older half is dropped. */
@@ -70,7 +66,6 @@ export function createJobCommandLog(
           (request): JobRequest => ({
             request,
             deliversJob: label !== undefined && replyHasJob(request, names),
-            mayBeCoincidence: hasNumberOnlyAsValue(request, name),
           }),
         )
         .concat(rows.about(rows.nameOf(job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })))
@@ -101,13 +96,6 @@ export function createJobCommandLog(
         about.splice(MAX_COMMANDS_SHOWN_PER_JOB / 2, about.length - MAX_COMMANDS_SHOWN_PER_JOB);
         return about.map(({ request, deliversJob }) => toHistoryEvent(job, request, deliversJob, nameOfScript));
       });
-    },
-    findOwners(effects) {
-      const listRequests = indexByJob(effects);
-      return (job) => {
-        const claims = listRequests(job).filter(({ request }) => isWriteOrRowLock(request));
-        return (claims.findLast(({ mayBeCoincidence }) => !mayBeCoincidence) ?? claims.at(-1))?.request.worker;
-      };
     },
     listWrites: (tick, fromNs, toNs, deliversJob) =>
       noted
@@ -149,10 +137,6 @@ const storesOrMovesData = ({ commands }: Request): boolean => commands.some(({ d
 const isDequeue = (request: Request): boolean =>
   request.worker > 0 && request.texts.length > 0 && storesOrMovesData(request);
 /** Whether a worker has changed data or locked a row. A refused claim changes nothing, and its reply is nil or 0. */
-const isWriteOrRowLock = (request: Request): boolean =>
-  request.worker > 0 &&
-  ![0, "null", "error"].includes(request.value ?? "") &&
-  (!onlyReads(request) || (isStatement(request) && /\bFOR (NO KEY )?UPDATE\b/i.test(request.sql)));
 const isEnqueue = (request: Request): boolean => request.worker === 0 && storesOrMovesData(request);
 
 /** Presents an enqueue command's arguments as if they were its reply, so that the code that finds job ids in dequeue replies works for it too. */
@@ -258,11 +242,6 @@ function listJobAliases(job: string, label: string | undefined, requests: readon
 }
 
 const replyHasJob = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
-
-const hasNumberOnlyAsValue = ({ commands, texts }: Request, name: string): boolean =>
-  /^\d+$/.test(name) &&
-  commands.some(({ values }) => values.includes(name)) &&
-  ![...texts, ...commands.flatMap(({ keys }) => keys.flatMap(splitKey))].includes(name);
 
 /** Whether a Redis command or its reply mentions this job. A Lua script's keys are not searched for the job's number, as the queue's internal ids look the same. */
 const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>): boolean =>

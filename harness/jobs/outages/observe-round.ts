@@ -49,8 +49,6 @@ export interface Observation {
   noteBlocked(): Promise<void>;
   /** Lists the jobs that were seen in Redis, but never produced their side effect. */
   undone(): string[];
-  /** Finds the worker that has each of these jobs, or had it last. Undefined if no worker's write mentions the job. */
-  findOwners(jobs: readonly string[]): (number | undefined)[];
   /** Writes the commands that concern these lost or duplicated jobs to the event log, as evidence for the report. */
   recordJobs(wrong: readonly string[]): void;
   /** Lists the pids of the servers and proxies that a worker may have waited for since `sinceNs`. */
@@ -118,7 +116,6 @@ export async function observeRound(options: ObservationOptions): Promise<Observa
       const seen = listEffects(recorder.events);
       return seen.length === 0 ? [] : tracker.trail.undone(seen);
     },
-    findOwners: (jobs) => jobs.map(tracker.trail.findOwners(listEffects(recorder.events))),
     recordJobs: (wrong) => recordJobCommands(options, tracker, statements, wrong),
     listServing: (worker, sinceNs) => listServingPids(options, tracker, worker, sinceNs),
     recordRemains: () => recordRemains(options, tracker),

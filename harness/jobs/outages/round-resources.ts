@@ -249,6 +249,7 @@ export class RoundResources {
       recorder,
       cwd,
       workers: plan.workers,
+      late: this.step.lateWorkers,
       programOf: (worker) => this.programOf(worker),
       logOf: (worker) => join(folder, this.logOf(this.nameOf(worker))),
       hasWorked: () =>

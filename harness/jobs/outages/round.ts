@@ -1,9 +1,9 @@
-import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
+import { runCheckCommand } from "../../service/host/user-checks.ts";
 import { findTimetable } from "../../service/plan.ts";
-import { outputFile, quotedLines, runCommand, type Shell } from "../../service/shell.ts";
+import { outputFile, quotedLines, type Shell } from "../../service/shell.ts";
 import { Ticker } from "../../service/ticker.ts";
 import { firstBatchEvents } from "../infer/job-names.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
@@ -31,7 +31,6 @@ interface RoundProgress {
 
 /** The grace period for workers whose shutdown is not under test. */
 const CLEANUP_GRACE_MS = 1_000;
-const CHECK_TIMEOUT_MS = 300_000;
 const MAX_LOST_JOBS = 1_000;
 
 /**
@@ -174,12 +173,14 @@ async function runUserCheck(
 ) {
   testbed.signal.throwIfAborted();
   testbed.show("checking");
-  const file = join(at.temporaryFolder, "effects.ndjson");
-  writeFileSync(file, testbed.recorder.formatEffects());
   const output = outputFile(join(at.folder, at.log));
-  const shell = { ...at.shell, env: { ...at.shell.env, EFFECTS_FILE: file } };
-  const signal = AbortSignal.any([testbed.signal, AbortSignal.timeout(CHECK_TIMEOUT_MS)]);
-  const { failure, wasEnded, lastLines } = await runCommand(command, shell, { signal, onLine: output.write });
+  const { failure, wasEnded, lastLines } = await runCheckCommand(command, {
+    shell: at.shell,
+    folder: at.temporaryFolder,
+    effects: testbed.recorder.formatEffects(),
+    signal: testbed.signal,
+    onLine: output.write,
+  });
   await output.close();
   if (!testbed.profile && /code 12[67]$/.test(failure ?? ""))
     throw new UsageError(`--check ${command} cannot be run.${quotedLines(lastLines)}`, { code: "BAD_VALUE" });

@@ -27,6 +27,7 @@ export async function untilStarted(
 ): Promise<Pick<BaselineFacts, "eagerWorkers" | "listeners">> {
   const { plan, profile, servers, observation, workers, signal } = testbed;
   const roles = listRoles(plan).map((role) => role.workers);
+  const late = workers.listLate();
   let listeners: number[] = [];
   const areListening = async () => {
     const open = await Promise.all(
@@ -34,7 +35,7 @@ export async function untilStarted(
     );
     listeners = roles.flat().filter((worker) => open[worker - 1]);
     const listens = (worker: number) => listeners.includes(worker);
-    if (profile) return profile.listeners.every(listens);
+    if (profile) return profile.listeners.every((worker) => listens(worker) || late.includes(worker));
     return listeners.length > 0 && roles.every((role) => role.every(listens) || !role.some(listens));
   };
   const soonMs = plan.startWithinMs ?? LAZY_CONNECT_WAIT_MS * measureSlowdown();
@@ -48,7 +49,8 @@ export async function untilStarted(
   }
   // Wait for every worker to connect. If connections cannot be attributed to workers (recorded as worker 0), one is enough.
   const areConnected = () =>
-    servers.connected.has(0) || (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one));
+    servers.connected.has(0) ||
+    (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one) || late.includes(one));
   await until(
     signal,
     areConnected,

@@ -29,7 +29,7 @@ import {
 } from "./testbed.ts";
 
 /** The plan for testing one default fault. The fault either targets points within a job (`aims`), or is given in `--faults` syntax (`text`). */
-export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" | "environmentOf"> {
+export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" | "environmentOf" | "lateWorkers"> {
   fault: string;
   /** About how long the fault and the wait for its jobs take, in ms. */
   lastsMs: number;
@@ -278,6 +278,7 @@ async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTria
   let isAiming = true;
   const submitted = fired.then(async (left) => {
     isAiming = false;
+    testbed.workers.startLate();
     if (graceful && left.length === 0) await submitBatchDuring(testbed, over);
   });
   await addJobsUntil(testbed, Promise.all([over, submitted]), () => isAiming);
@@ -312,7 +313,8 @@ export const makeFaultRound = (trial: PlannedTrial): RoundSpec => ({
     }).finally(() => release.abort());
     await Promise.all(lasting.map(({ over }) => over));
     const aims = [...(testbed.ledger().some(isRepeated) ? [] : failed.premature), ...failed.missed];
-    return { isHealthy, again: aims.length > 0 ? makeFaultRound({ ...trial, aims }) : undefined };
+    const lateWorkers = aims.some(({ at }) => at === "effect") ? trial.lateWorkers : undefined;
+    return { isHealthy, again: aims.length > 0 ? makeFaultRound({ ...trial, aims, lateWorkers }) : undefined };
   },
 });
 

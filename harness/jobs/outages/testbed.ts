@@ -46,6 +46,8 @@ export interface RoundSpec {
   /** The round's name in the progress line and in log file names. */
   name: string;
   lastsMs: number;
+  /** The workers that start only after the first fault, so that its target is the only one of its role until then. */
+  lateWorkers?: readonly number[] | undefined;
   clockBehindS?: ((worker: number) => number) | undefined;
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** Runs the test. If some faults did not interrupt a running job, `again` is a follow-up test that retries them. */

@@ -6,11 +6,8 @@ import type { IndexedRound } from "./read-round.ts";
 
 type KillTrial = Trial & { events: IndexedRound };
 
-const ADVICE: Record<Exclude<SteppedEffect, "own">, string> = {
-  unattributed:
-    "The effects do not show which worker had them. Add --workers 1, or make each effect contain a value of the job's payload.",
-  none: "The worker had no effect in time, or another worker took its job over. Rerun the test on a less busy machine, or with a longer job timeout.",
-};
+const ADVICE =
+  "The worker had no effect in time, or another worker took its job over. Rerun the test on a less busy machine, or with a longer job timeout.";
 
 const readSteppedEffect = ({ events }: KillTrial): SteppedEffect | undefined =>
   events.marks("aimed").find(({ detail }) => detail.steppedEffect)?.detail.steppedEffect;
@@ -20,12 +17,11 @@ export function markPrematureKills(trials: readonly KillTrial[], ledger: readonl
   const hasDuplicate = ({ id }: Trial) => ledger.some((unit) => unit.trial === id && isRepeated(unit));
   const kills = trials.filter(readSteppedEffect);
   const hits = kills.filter((kill) => readSteppedEffect(kill) === "own" || hasDuplicate(kill));
-  // If side effects do not name their worker, it is unknown which roles have any. One role's hit is then enough.
-  const isAnyRoleEnough = ledger.some(({ effects }) => effects.some(({ worker }) => worker === 0));
+  // If side effects do not name their worker, only these kills show which roles have any: the job of such a role ran alone, and had none.
+  const mayLackEffects = ledger.some(({ effects }) => effects.some(({ worker }) => worker === 0));
   for (const kill of kills) {
-    const effect = readSteppedEffect(kill)!;
-    if (effect === "own" || hits.some(({ role }) => isAnyRoleEnough || role === kill.role)) continue;
+    if (hits.some(({ role }) => mayLackEffects || role === kill.role)) continue;
     const fault = `${kill.fault}${kill.role ? ` of the role ${kill.role}` : ""}`;
-    kill.missed ??= `The fault ${fault} is not known to have hit between a job's effect and its acknowledgement. ${ADVICE[effect]}`;
+    kill.missed ??= `The fault ${fault} is not known to have hit between a job's effect and its acknowledgement. ${ADVICE}`;
   }
 }

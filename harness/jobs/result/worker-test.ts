@@ -1,4 +1,5 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
+
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
@@ -10,10 +11,12 @@ import {
   type WorkerTest,
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
+import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, formatCheckFlag, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { formatJobTitle } from "../findings.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
@@ -25,6 +28,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   job?: JobSummary | undefined;
   deliveries: DeliveryOutcomes;
   outcomes: Partial<Record<StagedFault, CrashStep[] | { obstacle: string }>>;
+  /** The first failure of `--never` and of `--check`. A fault of null means that there was none. */
+  checkFailures: (CheckFailure & { fault: StagedFault | null })[];
   library?: string | undefined;
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
@@ -47,6 +52,7 @@ const STAGED_FAULTS: readonly StagedFault[] = [
   "provider-reply-lost",
   "worker-kill",
 ];
+const CHECK_CLASSES = { never: "forbidden line", check: "check failed" } as const;
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
 
@@ -90,6 +96,8 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
       : `${step.outcome}${step.refusal === 429 ? " after 429" : ""}`;
   const [failed, excused] = [steps.find(isCrashFailure), steps.find(({ excuse }) => excuse)];
   if (failed) return { ...row, state: "failed", outcome: describe(failed) };
+  const ofCheck = seen.checkFailures.find((failure) => failure.fault === fault);
+  if (ofCheck) return { ...row, state: "failed", outcome: CHECK_CLASSES[ofCheck.check] };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
   const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : ONCE;
   return { ...row, ...outcome, ...collectConditions(steps) };
@@ -217,23 +225,29 @@ function listFindings(
   guarantee: string,
 ): Finding[] {
   const context = { plan, library: seen.library, steps: seen.crashSteps?.steps ?? [] };
-  return STAGED_FAULTS.flatMap((fault) =>
+  const locate = (fault: StagedFault | null) => ({
+    ...{ arm: "app", count: 1, evidence: [], fault },
+    trial: trials.find((trial) => trial.fault === fault)?.id,
+    // Beside `--recover-within`, another list of faults could add the timed trials and drop the stubs.
+    replay:
+      !fault || (plan.workerFaults && plan.recoverWithinMs !== undefined)
+        ? replay
+        : replayAll?.replace("harness app", `harness app --only-faults ${fault}`),
+  });
+  const ofJob = STAGED_FAULTS.flatMap((fault) =>
     [...groupBy(listSteps(seen, fault).filter(isCrashFailure), ({ outcome }) => outcome).values()].map(([step]) => {
       const explained = explainWorkerFailure(fault, step!, context);
-      return {
-        ...explained,
-        ...{ arm: "app", count: 1, evidence: [], fault },
-        // Known findings name the property. The runs with timed trials have one for recovery, and the others do not.
-        property: explained.check === "recovery" && !plan.workerFaults ? "recovery" : guarantee,
-        trial: trials.find((trial) => trial.fault === fault)?.id,
-        // Beside `--recover-within`, another list of faults could add the timed trials and drop the stubs.
-        replay:
-          plan.workerFaults && plan.recoverWithinMs !== undefined
-            ? replay
-            : replayAll?.replace("harness app", `harness app --only-faults ${fault}`),
-      };
+      // Known findings name the property. The runs with timed trials have one for recovery, and the others do not.
+      const property = explained.check === "recovery" && !plan.workerFaults ? "recovery" : guarantee;
+      return { ...explained, ...locate(fault), property };
     }),
   );
+  const ofChecks = seen.checkFailures.map(({ check, fault, message, lines }) => ({
+    ...{ ...locate(fault), check, property: check, class: CHECK_CLASSES[check] },
+    message: `${formatJobTitle(CHECK_CLASSES[check], fault ? getSituation(fault).when : undefined)}.`,
+    story: { timeline: [], notes: [message, ...lines] },
+  }));
+  return [...ofJob, ...ofChecks];
 }
 
 const UNSEEN_HARM = "Lost and repeated jobs were not checked, because the run saw no effect of a job.";

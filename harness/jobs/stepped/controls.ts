@@ -117,6 +117,14 @@ export class ControlRuns {
     return most;
   }
 
+  /** Whether the `--check` command also fails if the finished job's data is as old as it was after this recovery. */
+  async failsCheckWithoutFault({ snapshots }: Recovery): Promise<boolean> {
+    const { testbed, recording } = this.job;
+    await testbed.restartAt(snapshots.at(-1)!.timeMs, { snapshot: recording.finished });
+    await runWorkers(this.job);
+    return (await testbed.runCheck(recording.finished.effects)) !== undefined;
+  }
+
   private listWrongFields(state: CrashState, recovery: Recovery): string[] {
     return listFieldNames(Object.values(this.judge.compare(state, recovery)).flat());
   }

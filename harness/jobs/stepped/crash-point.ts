@@ -62,7 +62,18 @@ export class CrashPointTester {
     const hasHarm = this.buildRows(state, recovery).some((step) => isCrashFailure(step) && step.outcome !== "late");
     if (hasHarm && recovery.periods.some(({ isFast }) => isFast)) recovery = await recover({ fastAttempt: recovery });
     this.recoveries.set(state, recovery);
-    return this.buildRows(state, recovery);
+    const rows = this.buildRows(state, recovery);
+    const { checkFailure } = recovery;
+    if (
+      checkFailure &&
+      rows.every(({ outcome }) => outcome !== "unknown") &&
+      !(await controls.failsCheckWithoutFault(recovery))
+    )
+      this.job.testbed.deployment.checks.note({
+        ...checkFailure,
+        message: `${checkFailure.message} The fault had hit after ${state.command}.`,
+      });
+    return rows;
   }
 
   /** Judges a state in which the job has ended, so that there is nothing to recover. */

@@ -69,7 +69,8 @@ async function judgeOutcome(
   // A repeated call is a fact. A missing effect or different data needs the recovery and its control runs.
   const isCertain = ({ outcome, differences = [] }: CrashStep) =>
     (outcome === "safe" && hasEnded(job, snapshot)) || (outcome === "repeated" && differences.length === 0);
-  return steps.every(isCertain) ? steps : await tester.test(state, show);
+  // The recovery has the control run for a `--check` command that fails.
+  return steps.every(isCertain) && !(await testbed.runCheck()) ? steps : await tester.test(state, show);
 }
 
 /** Sends SIGTERM while the job awaits the reply to its first call or, if it makes none, after its first write. */

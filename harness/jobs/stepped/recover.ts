@@ -9,6 +9,7 @@ import {
   type RecoveryPeriod,
   SWEEPER_WAIT_MS,
 } from "../../service/clock-jumps.ts";
+import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
 import { hasJobIn } from "../../service/queues/bull-keys.ts";
 import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
@@ -53,6 +54,8 @@ export interface Recovery extends Aftermath {
   isLate?: boolean;
   /** True if the crash blocked the queue, so that even a newly added job was never executed. */
   blocksQueue?: boolean;
+  /** How the `--check` command failed after the recovery. */
+  checkFailure?: CheckFailure | undefined;
 }
 
 interface RecoveryOptions {
@@ -160,7 +163,7 @@ export class CrashRecovery {
             (isRetryingInBull(now, testbed.isRunningJob(now)) &&
               testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
           !stopsWaiting(now),
-        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites,
+        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites && !plan.check,
       });
       notePeriod({ ...period, untilMs: Math.min(period.untilMs, elapsedMs()) }, run.snapshot);
       if (period.untilMs === plan.recoverWithinMs) noteDeadline();
@@ -233,6 +236,8 @@ export class CrashRecovery {
       const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
       if (!isDecided) await waitInRealTime();
     }
+    if (!recovery.isUnconfirmed && !recovery.periods.some(({ isFast }) => isFast))
+      recovery.checkFailure = await testbed.runCheck(state.effectsAfter);
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
     return recovery;
   }

@@ -9,7 +9,7 @@ import { removeHeartbeats } from "./heartbeats.ts";
 import { RecoveryChecker } from "./judge.ts";
 import { holdSeveralJobs, killJobChild, type Obstacle } from "./other-crashes.ts";
 import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts";
-import type { TimedJob } from "./run-workers.ts";
+import { runWorkers, type TimedJob } from "./run-workers.ts";
 import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
 import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
@@ -45,6 +45,10 @@ export async function prepareJob(
   const recording = await recordJob(testbed);
   const judge = new RecoveryChecker(recording, ignored);
   const job = await rerunJob(testbed, recording, judge);
+  if (testbed.deployment.checks.hasCommand) {
+    await runWorkers(job);
+    if (await testbed.runCheck()) testbed.deployment.checks.hasCommand = false;
+  }
   removeHeartbeats(recording, judge);
   numberRepeatedCommands(recording.states);
   return { job, judge };

@@ -12,6 +12,7 @@ import { type Database, type EffectList, listLines, listRows } from "../../servi
 import { jobIn } from "../../service/effects.ts";
 import { explainFixedProcesses } from "../../service/fixed-clock.ts";
 import type { Deployment } from "../../service/host/deployment.ts";
+import type { CheckFailure } from "../../service/host/user-checks.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, isReadFromData } from "../../service/plan.ts";
 import { isMail } from "../../service/providers/calls.ts";
@@ -159,6 +160,15 @@ export class CrashTestbed {
     await deployment.effects.forget();
   }
 
+  /** Runs the user's `--check` command. @param earlier the effects before the data was last restored */
+  async runCheck(earlier: readonly JobEffect[] = []): Promise<CheckFailure | undefined> {
+    const { checks, options } = this.deployment;
+    if (!checks.hasCommand) return undefined;
+    const all = [...(this.hasEffectsInData ? [] : earlier), ...(await this.listEffects())];
+    const isCall = ({ identity }: JobEffect) => this.job?.calls.some((usual) => isSameRoute(usual, identity));
+    return await checks.runCommand(options.plan.effects ? all.filter((effect) => !isCall(effect)) : []);
+  }
+
   private async openEffectList(): Promise<EffectList | undefined> {
     const { supervisor, cwd } = this.deployment.options;
     const effects = this.effectQuery;
@@ -247,6 +257,7 @@ export class CrashTestbed {
       processes.beginSchedule();
       traffic.begin([], []);
       traffic.describesStatements = speed === 1;
+      this.deployment.checks.isMuted = speed !== 1;
     });
     return effects;
   }

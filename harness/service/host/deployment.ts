@@ -2,13 +2,9 @@
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
-import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
-import { resolveDistFile } from "../../core/folders.ts";
-import { isPackageInstalled } from "../../core/installed.ts";
 import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import { freePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -23,18 +19,19 @@ import { isTlsHandshake } from "../../traffic/link.ts";
 import { Databases } from "../data/data.ts";
 import type { Database } from "../effect-lists.ts";
 import { makeEnvironment } from "../environment.ts";
-import { type AppPlan, listRoles, roleOf } from "../plan.ts";
-import { StubRouter } from "../providers/stub-router.ts";
-import { type LoadedScenario, toScenarioError } from "../scenario/load.ts";
+import { type AppPlan, roleOf } from "../plan.ts";
+import type { StubRouter } from "../providers/stub-router.ts";
+import type { LoadedScenario } from "../scenario/load.ts";
 import { ScenarioExecutor } from "../scenario/player.ts";
 import type { Environment } from "../shell.ts";
+import { Instruments } from "./instruments.ts";
 import { JobSideEffectLog } from "./job-effects.ts";
-import { SourceLineFinder } from "./places.ts";
+import type { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
-import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
 import { RealTimeTestbed } from "./testbed.ts";
 import { TrafficProxy } from "./traffic.ts";
+import { UserChecks } from "./user-checks.ts";
 
 /** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */
 export interface IsolatedEnvironment {
@@ -66,9 +63,10 @@ const DEFAULT_REDIS_PORT = 6_379;
 
 export class Deployment {
   readonly traffic = new TrafficProxy();
-  readonly places = new SourceLineFinder();
+  readonly places: SourceLineFinder;
   readonly ports = new TcpListenerGroup();
   readonly effects = new JobSideEffectLog();
+  readonly checks: UserChecks;
   readonly processes: Processes;
   readonly data: Databases;
   readonly testbed: RealTimeTestbed;
@@ -90,6 +88,7 @@ export class Deployment {
   private readonly surroundings: IsolatedEnvironment;
   readonly redis: RedisServer;
   readonly outside: StubRouter;
+  private readonly instruments: Instruments;
   private readonly logins = new Logins();
   private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
@@ -134,7 +133,9 @@ export class Deployment {
     this.redis = redis;
     this.surroundings = surroundings;
     this.signal = signal;
+    this.checks = new UserChecks({ plan, cwd, supervisor, signal, makeEnvironment: () => this.makeTestEnvironment() });
     const onLine = (name: string, line: string) => {
+      this.checks.noteLine(name, line);
       effects.readLine(this.processes.members.find((member) => member.name === name)!.worker, line);
       this.onOutput?.(line);
       options.onLine?.(name, line);
@@ -152,16 +153,9 @@ export class Deployment {
       recoverWithinMs: plan.recoverWithinMs,
     });
     this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
-    const folder = makeSupervisedTempFolder(supervisor);
-    chmodSync(folder, 0o755);
-    const commands = listRoles(plan).map(({ command }) => command.join(" "));
-    const isNodeOnly = listUnisolatedPrograms({ commands, cwd }).length === 0;
-    this.outside = new StubRouter({
-      isNodeOnly,
-      usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
-      ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
-      fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
-    });
+    const { stubs } = this.player;
+    this.instruments = new Instruments({ plan, cwd, supervisor, stubs, traffic, ports, onUnstubbedHost, fail });
+    ({ outside: this.outside, places: this.places } = this.instruments);
   }
 
   /** Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`. */
@@ -193,22 +187,15 @@ export class Deployment {
 
   private async prepare(member: ServiceProcess, variables: Environment) {
     const { plan, environment } = this.surroundings;
-    const { variables: stubVariables, ...routes } = await this.outside.open(member, { ...environment, ...plan.env });
-    const placesPort = await this.ports.listen((socket) => this.places.add(member.name, socket));
+    const instruments = await this.instruments.open(member, { ...environment, ...plan.env });
     const own = {
       ...variables,
-      ...stubVariables,
+      ...instruments.variables,
       ...(await this.openServers(member)),
       PORT: String(this.options.fixedPort ?? (await freePort())),
     };
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
-    const preload = {
-      [SETTINGS_VARIABLE]: JSON.stringify({ ...routes, placesPort } satisfies PreloadSettings),
-      NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"))}`,
-      // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
-      NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
-    };
-    return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };
+    return { command: roleOf(plan, member.worker).command.map(fill), env: instruments.addHook(env) };
   }
 
   /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */

@@ -3,9 +3,10 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { Socket } from "node:net";
-import { join } from "node:path";
+import { delimiter, join } from "node:path";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { isInPrivateNetwork, STUB_ADDRESS } from "../../core/own-servers/private-network.ts";
+import { SENDMAIL_REFUSALS_VARIABLE, SENDMAIL_SCRIPT } from "../../core/own-servers/sendmail.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
@@ -55,6 +56,7 @@ export class StubRouter {
   private readonly tls: TlsTermination;
   private readonly stubPorts = new Map<string, number>();
   private readonly refusalsFile: string;
+  private readonly sendmail: string;
   private nameServer: { close(): void } | undefined;
 
   constructor(options: StubRouterOptions) {
@@ -63,6 +65,8 @@ export class StubRouter {
     this.tls = terminateTls(this.stubAddresses.map(readHost), options.stubs.hasDefaults);
     this.refusalsFile = join(options.folder, "refusals");
     writeFileSync(this.refusalsFile, "");
+    this.sendmail = join(options.folder, "sendmail");
+    writeFileSync(this.sendmail, SENDMAIL_SCRIPT, { mode: 0o755 });
   }
 
   /** Starts the stubs' servers. @param findSender identifies the process that connected to a shared port */
@@ -104,6 +108,14 @@ export class StubRouter {
     return readFileSync(this.refusalsFile, "utf8").split("\n").filter(Boolean);
   }
 
+  /** The variables that make a process find the replacement of `sendmail` first. */
+  redirectSendmail({ PATH = "" }: Environment): Environment {
+    const { stubs, folder } = this.options;
+    return stubs.hasDefaults
+      ? { PATH: `${folder}${delimiter}${PATH}`, [SENDMAIL_REFUSALS_VARIABLE]: this.refusalsFile }
+      : {};
+  }
+
   close(): void {
     this.nameServer?.close();
     this.nameServer = undefined;
@@ -135,7 +147,12 @@ export class StubRouter {
     for (const place of this.stubAddresses.filter((other) => !LOOPBACK_HOST.test(readHost(other))))
       redirects.push(await redirect(place));
     const defaults = stubs.hasDefaults
-      ? { web: await redirect(ANY_WEB_HOST), mail: await redirect(ANY_MAIL_HOST), refusalsFile: this.refusalsFile }
+      ? {
+          web: await redirect(ANY_WEB_HOST),
+          mail: await redirect(ANY_MAIL_HOST),
+          refusalsFile: this.refusalsFile,
+          sendmail: this.sendmail,
+        }
       : undefined;
     // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its source line.
     const proxyUrl =

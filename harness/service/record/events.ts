@@ -6,7 +6,7 @@ import { UsageError } from "../../core/errors.ts";
 const texts = z.array(z.string()).readonly().default([]);
 const nothing = z.object({});
 
-/** What was seen while a worker's job was stepped: its own side effect, one that may have been its own, or neither. */
+/** What was seen while a worker's job was stepped: its own side effect, or none. Only histories before 0.10 have `unattributed`. */
 const steppedEffectSchema = z.enum(["own", "unattributed", "none"]);
 export type SteppedEffect = z.infer<typeof steppedEffectSchema>;
 

@@ -1,7 +1,9 @@
 // Checks that a job succeeds without any fault. A job that always fails behaves the same on every delivery, and would pass every test.
+
 import { stripVTControlCharacters } from "node:util";
 import { UsageError } from "../../../core/errors.ts";
 import { LOOPBACK_HOST } from "../../../core/host-names.ts";
+import { SENDMAIL_REFUSAL } from "../../../core/own-servers/sendmail.ts";
 import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
@@ -31,6 +33,8 @@ function splitAddress(address: string): { host: string; port: number } {
 
 function explainRefusal(address: string): string {
   const { host, port } = splitAddress(address);
+  if (address === SENDMAIL_REFUSAL)
+    return "The job ran sendmail, which Holdfast refuses because its mail would really be sent. For this test, send the mail over SMTP, which has a stub at any host.";
   if (port in UNSEEN_STORES)
     return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), whose data Holdfast cannot see. If the job does not need it, list "${UNSEEN_STORES[port]}" under \`ignore\` in a --scenario file.`;
   if (port in OWN_STORES)

@@ -56,22 +56,25 @@ export class JobSource implements ActionSource {
   followUps: string[] = [];
   private readonly name: string;
   private readonly additions: Omit<LoadedScenario, "actions">;
+  private readonly hasChecks: boolean;
+  private deployment: Deployment | undefined;
   private facts: DequeuedJob | undefined;
   /** The longest idle gap between two steps of the job, measured on its first run. */
   private longestIdleMs: number | undefined;
 
   /** Loads the user's optional file with stubs and ignored fields. @throws UsageError if the file is invalid */
   static async open(
-    { scenario }: AppPlan,
+    { scenario, check, never = [] }: AppPlan,
     cwd: string,
     hasDefaultStubs = false,
     name = JOB_SCENARIO_NAME,
   ): Promise<JobSource> {
     const given = scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript);
-    return new JobSource({ ...given, hasDefaultStubs }, name);
+    return new JobSource({ ...given, hasDefaultStubs }, name, check !== undefined || never.length > 0);
   }
 
-  private constructor(additions: JobSource["additions"], name: string) {
+  private constructor(additions: JobSource["additions"], name: string, hasChecks: boolean) {
+    this.hasChecks = hasChecks;
     this.name = name;
     this.additions = additions;
   }
@@ -92,13 +95,23 @@ export class JobSource implements ActionSource {
 
   async load(): Promise<LoadedScenario> {
     // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
-    return { ...this.additions, actions: { [JOB_ACTION_NAME]: async () => new Response() } };
+    const actions = { [JOB_ACTION_NAME]: async () => new Response() };
+    return { ...this.additions, actions, ...(this.hasChecks && { observe: () => this.readChecks() }) };
+  }
+
+  /** The results of `--never` and `--check`. They are compared with those of a single delivery, as the data is. */
+  private async readChecks(): Promise<Record<string, string>> {
+    const { checks, effects, options } = this.deployment!;
+    const failure = await checks.runCommand(options.plan.effects ? await effects.list() : []);
+    const hasLine = checks.takeFailures().length > 0;
+    return { "--check": failure ? "fails" : "passes", "--never": hasLine ? "matches a line" : "matches no line" };
   }
 
   /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
     const { data, traffic, testbed, player, processes, options } = deployment;
     const { deliveries } = testbed;
+    this.deployment = deployment;
     await deployment.startService();
     await player.setUp();
     const started = await data.makeCheckpoint();
@@ -167,6 +180,7 @@ export class JobSource implements ActionSource {
     await job.remove();
     const checkpoint = await data.makeCheckpoint();
     traffic.gate.open();
+    deployment.checks.takeFailures();
     // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
     return new Map([[this.name, { ...checkpoint, spared }]]);

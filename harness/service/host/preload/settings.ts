@@ -15,6 +15,8 @@ export interface DefaultRedirects {
   mail: HostRedirect;
   /** The file to which the process appends the `HOST:PORT` of each connection that failed. */
   refusalsFile: string;
+  /** The program that the process starts in place of any `sendmail`. */
+  sendmail: string;
 }
 
 export interface PreloadSettings {

@@ -20,6 +20,7 @@ function report(steps, { source = "output", isPartial = false } = {}) {
     crashSteps: { steps, isPartial },
     outcomes,
     deliveries: {},
+    checkFailures: [],
     leftOut: [],
   });
 }

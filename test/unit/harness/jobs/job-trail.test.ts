@@ -52,24 +52,3 @@ test("the installed BullMQ's Lua scripts are identified by their SHA-1 hashes", 
   ).moveToActive;
   expect(scriptNames(process.cwd()).get(createHash("sha1").update(content).digest("hex"))).toBe("moveToActive");
 });
-
-test.each([
-  ["the worker that dequeued it", "", 1],
-  ["the worker that took it over", '5 3 RPOPLPUSH active active -> {"invoice":7}', 3],
-  ["not a worker that only listed it", '5 3 LRANGE active 0 -1 -> {"invoice":7}', 1],
-  ["not a worker whose claim was refused", "5 3 SET lock:7 a NX -> nil;; 6 3 SETNX lock:7 a -> :0", 1],
-])("a job's owner is %s", (_, more, owner) => {
-  const { findOwner } = roundOf(
-    2,
-    `1 0 LPUSH waiting {"invoice":7} {"invoice":8} {"invoice":9} -> :3
-    2 1 LMOVE waiting active RIGHT LEFT -> {"invoice":7}
-    3 2 LMOVE waiting active RIGHT LEFT -> {"invoice":8}
-    ${more};; 8 0 does 8;; 9 0 does 7`,
-  );
-  expect(["7", "8", "9", "other"].map(findOwner)).toEqual([owner, 2, undefined, undefined]);
-});
-
-test("a job that is a bare number belongs to the worker that locked it, and not to one that writes the same number as a value", () => {
-  const story = "1 1 SET lock:2 a NX -> OK;; 2 3 SET lock:3 b NX -> OK;; 3 3 HSET progress:3 step 2 -> :1;; 4 0 does 2";
-  expect(roundOf(2, story).findOwner("2")).toBe(1);
-});

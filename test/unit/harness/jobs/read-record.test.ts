@@ -106,7 +106,7 @@ describe("a kill that must follow the worker's own side effect", () => {
 
   test.each([
     ["none", /is not known to have hit between .* another worker took its job over/],
-    ["unattributed", /is not known to have hit between .* Add --workers 1/],
+    ["unattributed", /is not known to have hit between/],
   ])("is missed if the stepped effect is %s", (effect, why) => {
     expect(listMissed(kill(effect))).toEqual([expect.stringMatching(why)]);
   });

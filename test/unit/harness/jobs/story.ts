@@ -107,6 +107,5 @@ export function roundOf(round: number, story: string, { profiler } = {}) {
     round,
     events: [...events, ...followed].sort((a, b) => a.atNs - b.atNs),
     undone: trail.undone(effects),
-    findOwner: trail.findOwners(effects),
   };
 }

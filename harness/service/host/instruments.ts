@@ -1,0 +1,66 @@
+// What every real run adds to the user's processes: routes to the stubs, and a hook in Node that reports the source line of each request.
+import { chmodSync } from "node:fs";
+import { resolveDistFile } from "../../core/folders.ts";
+import { isPackageInstalled } from "../../core/installed.ts";
+import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { type AppPlan, listRoles } from "../plan.ts";
+import { StubRouter, type StubRouterOptions } from "../providers/stub-router.ts";
+import { toScenarioError } from "../scenario/load.ts";
+import type { Environment } from "../shell.ts";
+import { SourceLineFinder } from "./places.ts";
+import type { TcpListenerGroup } from "./ports.ts";
+import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
+import type { SendingProcess } from "./traffic.ts";
+
+interface InstrumentOptions
+  extends Pick<StubRouterOptions, "stubs" | "traffic" | "ports" | "onUnstubbedHost" | "fail"> {
+  plan: AppPlan;
+  cwd: string;
+  supervisor: Supervisor;
+}
+
+/** The additions to one process's environment. */
+export interface ProcessInstruments {
+  /** The variables that lead to the stubs. The user's `--env` overrides them. */
+  variables: Environment;
+  /** Adds the hook to a finished environment. */
+  addHook(env: Environment): Environment;
+}
+
+export class Instruments {
+  readonly places = new SourceLineFinder();
+  readonly outside: StubRouter;
+  private readonly ports: TcpListenerGroup;
+
+  constructor({ plan, cwd, supervisor, fail, ...routing }: InstrumentOptions) {
+    const folder = makeSupervisedTempFolder(supervisor);
+    chmodSync(folder, 0o755);
+    const commands = listRoles(plan).map(({ command }) => command.join(" "));
+    const isNodeOnly = listUnisolatedPrograms({ commands, cwd }).length === 0;
+    this.ports = routing.ports;
+    this.outside = new StubRouter({
+      ...{ ...routing, folder, isNodeOnly },
+      usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
+      fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
+    });
+  }
+
+  /** Opens the ports of one process. @param inherited the environment that the process would have without them */
+  async open(sender: SendingProcess, inherited: Environment): Promise<ProcessInstruments> {
+    const { variables, ...routes } = await this.outside.open(sender, inherited);
+    const placesPort = await this.ports.listen((socket) => this.places.add(sender.name, socket));
+    const hook = JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"));
+    return {
+      variables,
+      addHook: (env) => ({
+        ...env,
+        ...this.outside.redirectSendmail(env),
+        [SETTINGS_VARIABLE]: JSON.stringify({ ...routes, placesPort } satisfies PreloadSettings),
+        NODE_OPTIONS: `${env.NODE_OPTIONS ?? ""} --require ${hook}`,
+        // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
+        NODE_EXTRA_CA_CERTS: variables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
+      }),
+    };
+  }
+}
