@@ -1,4 +1,5 @@
-// Words a finding about a job from its harm and its situation, so that one bug has one title in every kind of run.
+// Words a finding about a job from its harm and its situation, so that one bug has one title and one fix in every kind of run.
+import { getSituation } from "./situations.ts";
 
 /** What can go wrong with a job, with the check and class under which results store it. */
 export const HARMS = {
@@ -17,3 +18,25 @@ export type Harm = keyof typeof HARMS;
 /** @param when the clause that names the situation. Undefined: the harm needs no fault */
 export const formatJobTitle = (harm: Harm, when: string | undefined): string =>
   `A job ${HARMS[harm].text} ${when ? `if ${when}` : "without any fault"}`;
+
+/** Titles a lost or repeated job. Undefined for a finding of any other check. @param faults the situations that it needs together */
+export function titleJobHarm(check: string | undefined, faults: readonly string[]): string | undefined {
+  const harm = (["lost", "repeated"] as const).find((one) => HARMS[one].check === check);
+  return harm && formatJobTitle(harm, [...new Set(faults.map((fault) => getSituation(fault).when))].join(" and "));
+}
+
+const MAKE_IDEMPOTENT =
+  "Make the job idempotent. Send a key that names the work, if its provider honours idempotency keys, or make its write in one transaction with a record that it was done.";
+/** A crash between the claim and the effect loses the job, so this suits only a program that may lose jobs. */
+const CLAIM_FIRST =
+  "Claim the work with SET NX before the effect, on a key that is the same for every delivery and is kept. A crash can then lose the work, but not repeat it.";
+
+/** Chooses the fix for an effect that an effect option observed. @param ofCause the fix for the finding's cause, if that is known */
+export function chooseJobFix(
+  check: string | undefined,
+  ofCause: string | undefined,
+  guarantee?: string,
+): string | undefined {
+  if (ofCause !== undefined || check !== HARMS.repeated.check) return ofCause;
+  return guarantee === "at-most-once" ? CLAIM_FIRST : MAKE_IDEMPOTENT;
+}

@@ -179,6 +179,9 @@ export const appResultSchema = z.object({
        */
       isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
+      /** For a finding of a timed trial: the advice, and the user's code at the places in its evidence. */
+      fix: z.string().optional(),
+      sources: z.array(sourceExcerptSchema).optional(),
       /** The evidence for a finding of the worker test, whose `message` is a title. */
       story: z
         .object({

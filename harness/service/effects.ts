@@ -70,7 +70,8 @@ export async function watchEffects(
   source: EffectSource | undefined,
   { workers, shell, database, onEffect }: EffectObserverOptions,
 ): Promise<EffectObserver> {
-  if (source === undefined) return unused;
+  // The stubs report calls themselves.
+  if (source === undefined || source.in === "calls") return unused;
   if (source.in === "requests") return { ...unused, ...(await startReceiver(source.identity, workers, onEffect)) };
   const pattern = new RegExp(source.pattern);
   const read = (worker: number, line: string) => {

@@ -55,6 +55,8 @@ const effectSourceSchema = z.discriminatedUnion("in", [
   z.object({ in: z.literal("command"), command: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("sql"), query: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("requests"), identity: requestIdentitySchema }),
+  /** The calls to stubs that name their job at this place. The timed trials learn it, if they have no effect option. */
+  z.object({ in: z.literal("calls"), place: z.string() }),
 ]);
 export type EffectSource = z.infer<typeof effectSourceSchema>;
 

@@ -1,6 +1,7 @@
 // The defects of `harness app` on real processes.
 
 import { groupBy } from "../../harness/core/collections.ts";
+import { titleJobHarm } from "../../harness/jobs/findings.ts";
 import type { AppResult, FaultTrialOutcome } from "../../harness/results/app-schema.ts";
 import { findingTag } from "../../harness/results/causes.ts";
 import { appFindingKey, formatProgramName } from "../../harness/results/tested.ts";
@@ -34,13 +35,19 @@ export function listAppDefects(result: AppResult): Defect[] {
     // The result's reason and advice describe its first finding, unless known findings have changed the order.
     const isFirst = index === 0 && ofSteps.length === 0;
     const isExplainedByStatus = isFirst && status === "failed" && !known && !redelivery?.counterexample;
+    const { check, fault, fix, sources, isOfOverlap } = same[0]!;
+    const where = [...new Set(faults)].join("; ");
+    // Older results do not name a finding's fault.
+    const harm = fault === undefined || isOfOverlap ? undefined : titleJobHarm(check, fault === null ? [] : [fault]);
+    const notes = isExplainedByStatus ? [statusReason] : defect.notes;
     return {
       ...defect,
-      title: faults.length === 0 ? defect.title : `${defect.title} (${[...new Set(faults)].join("; ")})`,
-      notes: isExplainedByStatus ? [statusReason] : defect.notes,
+      title: harm ?? (where ? `${defect.title} (${where})` : defect.title),
+      sources,
+      notes: harm && new Set(faults).size > 1 ? [...notes, `It happened in these trials: ${where}.`] : notes,
       // A property stores the output that goes with its first finding, such as that of a failed --check or a crash.
       output: violated.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,
-      fix: (isFirst && help) || defect.fix,
+      fix: fix ?? ((isFirst && help) || defect.fix),
       replay: same[0]!.replay,
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
     };

@@ -1,6 +1,9 @@
 // The defects of simulations, scenarios and `harness app --virtual`.
+
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
-import { effectOf, NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
+import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
+import { titleJobHarm } from "../../harness/jobs/findings.ts";
+import { listDefaultFaultsImplementedBy } from "../../harness/jobs/situations.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { identifyCounterexample } from "../../harness/results/tested.ts";
 import { formatStackFrame, isUserCode } from "../evidence/source.ts";
@@ -36,13 +39,16 @@ function describeCounterexample(counterexample: SimulationCounterexample, result
   const thrown = timeline.findLast(({ stack, place }) => stack && isUserCode(place));
   // A job's last step, such as an unlock, says nothing about what the job repeated.
   const last = property === IDEMPOTENT ? undefined : located.at(-1);
+  const harm = result.isApp && !result.isWarm ? titleHarm(counterexample) : undefined;
   return {
-    title: result.isApp ? summary + describeOnlyFault(counterexample, result) : `"${property}" is violated`,
+    title: result.isApp ? (harm ?? summary) : `"${property}" is violated`,
     subject: result.simulation,
     place: counterexample.place ?? (thrown ?? faulted ?? named ?? last)?.place,
     sources,
     steps,
-    notes: result.isApp ? [rest, ...lines.slice(1)].filter((line) => line !== "" && !findEffect(steps, line)) : [],
+    notes: result.isApp
+      ? [harm ? lines[0]! : rest, ...lines.slice(1)].filter((line) => line !== "" && !findEffect(steps, line))
+      : [],
     output: [...(result.isApp ? [] : lines.filter(Boolean)), ...listStacks(counterexample)],
     trigger: describeTrigger(counterexample, result.isApp),
     fix,
@@ -66,12 +72,13 @@ function markDuplicate(steps: DefectStep[], { kind, message }: SimulationCounter
     : steps;
 }
 
-/** Continues the title of a lost or repeated job with the one fault that hit its process. */
-function describeOnlyFault({ kind, schedule }: SimulationCounterexample, { isWarm }: SimulationResult): string {
-  const [fault, other] = schedule.faults;
-  if (isWarm || !kind || !fault || other) return "";
-  const effect = /^(was killed|was paused for [\d.]+ m?s|got SIGTERM)/.exec(effectOf(fault))?.[0];
-  return effect ? `, after ${fault.at.process} ${effect}` : "";
+/** Titles a lost or repeated job as a real run does. Undefined for any other failure, and for a race with an ordinary event. */
+function titleHarm({ kind, schedule: { faults } }: SimulationCounterexample): string | undefined {
+  if (faults.some(({ meanwhile }) => meanwhile)) return undefined;
+  return titleJobHarm(
+    kind,
+    faults.map(({ name }) => listDefaultFaultsImplementedBy(name).at(-1) ?? name),
+  );
 }
 
 function describeTrigger(counterexample: SimulationCounterexample, isApp = false): string | undefined {

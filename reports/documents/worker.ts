@@ -50,7 +50,7 @@ export function addWorkerRows(document: ReportDocument, result: AppResult, { job
     align: "ll",
     rows: rows.map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
   };
-  if (!isOnlyStepped(result)) return { ...document, figures: table };
+  if (!isOnlyStepped(result)) return { ...document, figures: rows.length > 0 ? table : undefined };
   const notes = [
     ...limits.map(({ message }) => `Not guaranteed: ${message}`),
     `Not tested: ${rows.length < ALL_ROWS ? "the faults that you skipped, " : ""}server outages, and effects in files. The report lists the rest.`,

@@ -60,10 +60,11 @@ export async function prepareAppRun(
   return await RUNNERS[app.mode.runner](app);
 }
 
-/** Whether one job must run first, to show what its effects are. Without stubs, an effect option already says that. */
+/** Whether one job must run first, to show that it succeeds and what its effects are. */
 function needsFirstJob(plan: AppPlan): boolean {
-  const { effects, hasStubs, scenario } = plan;
-  return listSteppedFaults(plan).length > 0 && (!effects || hasStubs === true || scenario !== undefined);
+  const { effects, hasStubs, scenario, http, work } = plan;
+  if (listSteppedFaults(plan).length > 0) return !effects || hasStubs === true || scenario !== undefined;
+  return hasStubs === true && !effects && !http && "jobs" in work;
 }
 
 function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): PreparedAppRun {

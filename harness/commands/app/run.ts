@@ -44,13 +44,14 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const seen: WorkerObservations = { deliveries: {}, outcomes: {}, checkFailures: [], leftOut: [] };
     let timed: TimedObservations = { armRounds: [], faults: [], faultsReason: null };
-    const hasSteppedRows = listSteppedFaults(plan).length > 0;
+    const hasSteppedRows = listSteppedFaults(plan).length > 0 || request.redelivery !== undefined;
     function resultOf(interrupted?: string): AppResult {
-      const { armRounds, leftOut = [], ...ofTrials } = timed;
+      const { armRounds, leftOut = [], learned, sources, ...ofTrials } = timed;
       const meta = { ...run.envelope(), ...ofTrials, config, replay, replayAll, interrupted };
       const result = assembleAppResult({
-        plan,
+        plan: { ...plan, ...learned },
         armRounds,
+        sources,
         meta: { ...meta, leftOut: [...request.leftOut, ...leftOut] },
       });
       return hasSteppedRows ? addSteppedRows(result, plan, seen) : result;

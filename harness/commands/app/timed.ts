@@ -7,7 +7,12 @@ import { HarnessError } from "../../core/errors.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
-import { type ExperimentOptions, type ExperimentProgress, runAppExperiment } from "../../jobs/outages/experiment.ts";
+import {
+  type ExperimentOptions,
+  type ExperimentOutcome,
+  type ExperimentProgress,
+  runAppExperiment,
+} from "../../jobs/outages/experiment.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { AppResult } from "../../results/app-schema.ts";
@@ -20,7 +25,7 @@ import type { AppRequest } from "./request.ts";
 import { type AppTestEnvironment, openAppTestEnvironment } from "./surroundings.ts";
 
 /** What the timed trials have recorded. */
-export interface TimedObservations extends Pick<AppResult, "faults" | "faultsReason" | "leftOut"> {
+export interface TimedObservations extends ExperimentOutcome, Pick<AppResult, "faults"> {
   armRounds: readonly ArmRound[];
 }
 
@@ -39,7 +44,8 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
   const startedAtMonotonicNs = String(process.hrtime.bigint());
   const shown = showProgress(io);
   const stepped = listSteppedFaults(plan);
-  let decided: Pick<AppResult, "faultsReason" | "leftOut"> = { faultsReason: null };
+  let decided: ExperimentOutcome = { faultsReason: null };
+  const stubError = new AbortController();
   let surroundings: AppTestEnvironment | undefined;
   try {
     surroundings = await openAppTestEnvironment({ ...request, movesClock: true }, run, io);
@@ -47,7 +53,7 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
     decided = await runAppExperiment({
       ...request,
       ...options,
-      usedIds: stepped.includes("worker-kill") ? Math.max(...CRASH_IDS.batch) : stepped.length > 0 ? REDELIVERED_ID : 0,
+      usedIds: stepped.includes("worker-kill") ? Math.max(...CRASH_IDS.batch) : request.redelivery ? REDELIVERED_ID : 0,
       startedAtMonotonicNs,
       cwd: io.cwd,
       plan: surroundings.plan,
@@ -57,7 +63,8 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
       clock: surroundings.clock,
       openForLane: surroundings.openForLane,
       onListen: guard.allow,
-      signal: AbortSignal.any([io.signal, stopped]),
+      signal: AbortSignal.any([io.signal, stopped, stubError.signal]),
+      fail: (error) => stubError.abort(error),
       afterBaseline: requireDatabaseUse,
       runId: folder.id,
       folder: folder.path,
@@ -71,6 +78,7 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
     });
     guard.check();
     stopped.throwIfAborted();
+    stubError.signal.throwIfAborted();
   } catch (thrown) {
     surroundings?.guard.check();
     const error = surroundings?.stopped.reason ?? thrown;

@@ -179,6 +179,8 @@ function describeMissingEffects({ effects, http }: RealTestbed["plan"]): string 
         : "No worker wrote to Redis. Specify the output line that marks a finished job: --effect 'sent invoice (\\S+)'.";
     case "requests":
       return "No request reached the --effect-http endpoint. Its address is in EFFECTS_URL. If the program reads another variable, set it: --env 'NAME={effects}'.";
+    case "calls":
+      return `No call named a job at ${effects.place}, although the calls of the first jobs did.`;
     case "command":
       return `${effects.command} printed no new line that matches ${effects.pattern}. Each job must add a line that was not already there before this run.`;
     case "sql":

@@ -21,6 +21,7 @@ import type { FaultTriggers } from "./fault-triggers.ts";
 import { createJobCommandLog } from "./job-trail.ts";
 import { trackLastCommands } from "./last-commands.ts";
 import { detectStoppedPolling } from "./listening.ts";
+import type { Outside } from "./outside.ts";
 import type { AppServers } from "./servers.ts";
 
 /** How many commands from non-worker clients are kept. They show how jobs were enqueued. */
@@ -38,6 +39,7 @@ export interface ObservationOptions {
   profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
+  outside: Outside;
   shell: Shell;
   database?: Database | undefined;
   journal: Journal;

@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { jobsOf } from "../../service/plan.ts";
+import type { SourceExcerpt } from "../../results/common-schema.ts";
+import { type AppPlan, jobsOf } from "../../service/plan.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
 import { createProfiler, type Profile } from "../infer/profile.ts";
 import { scriptNames } from "../infer/script-names.ts";
@@ -15,11 +16,13 @@ import { judgeRound } from "./judge-round.ts";
 import { chooseParallelism, type Parallelism } from "./lane-count.ts";
 import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
 import { listWorkerPids } from "./machine.ts";
+import { Outside } from "./outside.ts";
 import { ProducerThrottle } from "./producer-turns.ts";
 import { playRound } from "./round.ts";
 import { explainSequentialRerun, RoundQueue } from "./round-queue.ts";
 import type { RoundOptions, RoundPhase } from "./round-resources.ts";
 import { DEFAULT_REDIS_PORT } from "./servers.ts";
+import { findSourceLines, learnJobCalls } from "./side-rounds.ts";
 import { makeFaultRound, userFaultsRound } from "./steps.ts";
 import type { RoundSpec } from "./testbed.ts";
 
@@ -40,6 +43,8 @@ export interface ExperimentOptions
   /** Called when the initial fault-free run has finished. The callback may abort `signal` to skip the faults. */
   afterBaseline?(): void;
   tell(sentence: string): void;
+  /** Stops the run, because one of the user's stubs has thrown this error. */
+  fail(error: unknown): void;
   onProgress(read: () => ExperimentProgress): void;
 }
 
@@ -54,8 +59,25 @@ export interface ExperimentProgress {
 const BASELINE_JOB_COUNT = 20;
 
 type SharedRoundOptions = ExperimentOptions &
-  Pick<RoundOptions, "nextId" | "runSequentially" | "producers" | "nameOfScript">;
-type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
+  Pick<RoundOptions, "nextId" | "runSequentially" | "producers" | "nameOfScript" | "outside"> & { learned: Learned };
+
+/** What a run without an effect option adds to its plan, if the jobs' calls name them. */
+type Learned = Pick<AppPlan, "effects" | "guarantee">;
+
+export interface ExperimentOutcome extends Pick<AppResult, "faultsReason" | "leftOut"> {
+  learned?: Learned;
+  /** The line that sends each kind of request. Only a run with a violation looks for them. */
+  sources?: Record<string, SourceExcerpt>;
+}
+
+type Outcome = Pick<ExperimentOutcome, "faultsReason" | "leftOut"> & { hasViolations: boolean };
+
+/** The options of a round on these servers. Each set of servers has a plan of its own, with its addresses. */
+const onLane = (options: SharedRoundOptions, lane: ServerSet) => ({
+  ...options,
+  ...lane,
+  plan: { ...lane.plan, ...options.learned },
+});
 
 interface BaselineMeasurements {
   profile: Profile;
@@ -65,15 +87,18 @@ interface BaselineMeasurements {
 }
 
 /** Runs the program once without faults to measure it, and then with each fault. The events of each such round are written to a log file. */
-export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
-  const { folder } = options;
+export async function runAppExperiment(options: ExperimentOptions): Promise<ExperimentOutcome> {
+  const { folder, plan, signal } = options;
   const startedMs = performance.now();
   withStorageErrors(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   let lastId = options.usedIds ?? 0;
   let scripts: ReadonlyMap<string, string> | undefined;
   let checking = Promise.resolve();
+  const outside = await Outside.open(options);
   const common: SharedRoundOptions = {
     ...options,
+    outside,
+    learned: {},
     nextId: () => ++lastId,
     producers: new ProducerThrottle(),
     runSequentially(check) {
@@ -85,13 +110,28 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
       return scripts.get(hash);
     },
   };
-  const lanes = new ServerSetPool(options);
+  const lanes = new ServerSetPool(options, outside);
+  const onPhase = (phase: RoundPhase) =>
+    options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
+  const playOnSide = <Result>(play: (side: Parameters<typeof learnJobCalls>[0]) => Promise<Result>) =>
+    lanes.use((lane) => play({ ...onLane(common, lane), onPhase }));
   try {
+    const mayLearnCalls = outside.hasStubs && !plan.effects && !plan.http && "jobs" in plan.work;
+    const effects = mayLearnCalls ? await playOnSide(learnJobCalls) : undefined;
+    // No worker can avoid repeating a call in flight, so a duplicate after a fault fails the run only if the user says so.
+    if (effects)
+      common.learned = { effects, guarantee: plan.given?.options.guarantee ? plan.guarantee : "at-least-once" };
+    common.plan = { ...plan, ...common.learned };
     const baseline = await lanes.use((lane) => runBaseline(common, lane));
-    if ("leftOut" in baseline) return { faultsReason: null, leftOut: baseline.leftOut };
-    return await runFaultTests(common, lanes, baseline, startedMs);
+    const { hasViolations, ...outcome } =
+      "leftOut" in baseline
+        ? { ...baseline, faultsReason: null }
+        : await runFaultTests(common, lanes, baseline, startedMs);
+    const sources = hasViolations && "jobs" in plan.work && !signal.aborted ? await playOnSide(findSourceLines) : {};
+    return { ...outcome, learned: common.learned, sources };
   } finally {
     await lanes.close();
+    outside.close();
   }
 }
 
@@ -99,7 +139,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
 async function runBaseline(
   options: SharedRoundOptions,
   lane: ServerSet,
-): Promise<BaselineMeasurements | { leftOut: string[] }> {
+): Promise<BaselineMeasurements | { leftOut: string[]; hasViolations: boolean }> {
   const { plan, given, signal } = options;
   const hasNoFaults = given?.faults.length === 0;
   const isLastRound = hasNoFaults || (options.hasTestedKills && options.only.join() === "worker-kill");
@@ -123,18 +163,20 @@ async function runBaseline(
     });
   };
   const { facts } = await playRound(
-    { ...options, ...lane, round: 1, profiler, profile: undefined, onPhase },
+    { ...onLane(options, lane), round: 1, profiler, profile: undefined, onPhase },
     isLastRound ? step : { ...step, play: playWithFootprint },
   );
   if (!signal.aborted) options.afterBaseline?.();
-  if (isLastRound) return { leftOut: hasNoFaults ? ["recovery (--faults none)"] : [] };
-  if (signal.aborted) return { leftOut: [] };
+  if (signal.aborted) return { leftOut: [], hasViolations: false };
   const { hasBaselineFailed, isBaselineInconclusive, violations, newViolations, baselineEvents } = await judgeRound(
     options,
     1,
   );
+  const hasViolations = violations > 0;
+  if (isLastRound) return { leftOut: hasNoFaults ? ["recovery (--faults none)"] : [], hasViolations };
   const isAllKnown = violations > 0 && newViolations === 0;
-  if (hasBaselineFailed && !isAllKnown) return { leftOut: ["all faults, because the baseline already failed"] };
+  if (hasBaselineFailed && !isAllKnown)
+    return { leftOut: ["all faults, because the baseline already failed"], hasViolations };
   return {
     profile: profiler.profileOf(plan, baselineEvents, facts),
     footprint,
@@ -179,7 +221,7 @@ async function runFaultTests(
       };
       const own = { round, profiler: undefined, profile, onPhase, signal };
       const { again } = await lanes
-        .use((lane) => playRound({ ...options, ...lane, ...own }, { ...step, play }))
+        .use((lane) => playRound({ ...onLane(options, lane), ...own }, { ...step, play }))
         .finally(() => running.delete(round));
       const verdict = await judgeRound(options, round);
       isLockedOut ||= verdict.isLockedOut;
@@ -202,7 +244,11 @@ async function runFaultTests(
     (name) =>
       `With ${name}, work was missing or late once, but not when that trial was repeated with no others in parallel.`,
   );
-  return { faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "), leftOut };
+  return {
+    faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "),
+    leftOut,
+    hasViolations: queue.violations > 0,
+  };
 }
 
 /** Plans the rounds with faults, in order, and how many of them may run in parallel. */

@@ -1,9 +1,11 @@
 // A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so several sets allow parallel tests.
+
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { findTimetable } from "../../service/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
+import type { Outside } from "./outside.ts";
 import type { RoundOptions } from "./round-resources.ts";
 import { type AppServerOptions, DEFAULT_REDIS_PORT, openAppServers } from "./servers.ts";
 
@@ -21,7 +23,7 @@ export interface ServerSetOptions
 }
 
 export type ServerSet = ServerEnvironment &
-  Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
+  Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts" | "instruments">;
 
 type RunningServerSet = ServerSet & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
 
@@ -34,13 +36,15 @@ const hasIrreversibleClockJump = ({ plan, clock, gateway }: ServerSet): boolean 
 
 export class ServerSetPool {
   private readonly options: ServerSetOptions;
+  private readonly outside: Outside;
   private readonly all: RunningServerSet[] = [];
   private areFixedPortsFree = true;
   private readonly baselineKeys: KeysLeftByBaseline = {};
   private readonly busy = new Set<ServerSet>();
   private readonly closers: (() => Promise<unknown>)[][] = [];
 
-  constructor(options: ServerSetOptions) {
+  constructor(options: ServerSetOptions, outside: Outside) {
+    this.outside = outside;
     this.options = options;
   }
 
@@ -104,7 +108,8 @@ export class ServerSetPool {
         await servers.serveUsualPort();
     }
     const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
-    const lane = { ...own, servers, freePorts, closers, hasFixedPorts };
+    const instruments = await this.outside.openWorkers(plan, own.environment);
+    const lane = { ...own, servers, freePorts, instruments, closers, hasFixedPorts };
     this.all.splice(hasFixedPorts ? 0 : this.all.length, 0, lane);
     return lane;
   }

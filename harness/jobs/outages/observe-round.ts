@@ -1,5 +1,6 @@
 import type { Journal } from "../../history/journal.ts";
 import { type EffectObserver, type SeenEffect, watchEffects } from "../../service/effects.ts";
+import { readJobCall } from "../../service/providers/job-calls.ts";
 import type { LockStep } from "../../service/record/activity.ts";
 import { listAnswers, listEffects, processOf } from "../../service/record/events.ts";
 import { ARM } from "../../service/record/recorder.ts";
@@ -75,7 +76,18 @@ export async function observeRound(options: ObservationOptions): Promise<Observa
       if (tracker.isAdding && !statements.isLeftOver(effect.identity)) recordEffect(options, effect, worker);
     },
   });
-  const stopListening = servers.onReply((worker, exchange) => tracker.noteExchange(worker, exchange));
+  const stopReplies = servers.onReply((worker, exchange) => tracker.noteExchange(worker, exchange));
+  const stopCalls = options.outside.onCall((call) => {
+    const effect = plan.effects?.in === "calls" ? readJobCall(call, plan.effects.place) : undefined;
+    // Parallel trials share the stubs, but no job's name.
+    if (!effect || !recorder.hasOffered(effect.identity)) return;
+    hadEffects = true;
+    recordEffect(options, effect, 0);
+  });
+  function stopListening(): void {
+    stopReplies();
+    stopCalls();
+  }
   const traffic = await monitorRedis(options, tracker).catch(async (error: unknown) => {
     stopListening();
     statements.close();
@@ -203,7 +215,7 @@ function listServingPids(
   sinceNs: number,
 ): number[] {
   // Holdfast's own process proxies SQL and HTTP, so it can delay a worker that uses them. Redis commands go through a separate proxy process.
-  const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests";
+  const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests" || plan.hasStubs === true;
   const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
   if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;
   return [...own, servers.proxy.pid, ...servers.monitoredNodes.map(({ server }) => server?.pid)].flatMap(

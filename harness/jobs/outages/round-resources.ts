@@ -8,6 +8,7 @@ import { killUserPrograms, type Supervisor } from "../../core/supervisor/parent.
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { measureSlowdown } from "../../service/clock.ts";
 import { makeEnvironment } from "../../service/environment.ts";
+import type { ProcessInstruments } from "../../service/host/instruments.ts";
 import { type Balancer, connectTo, startBalancer } from "../../service/http.ts";
 import { createLoad, type Load } from "../../service/load.ts";
 import { getsPort, listWorkers, roleOf, servesHttp } from "../../service/plan.ts";
@@ -32,11 +33,21 @@ import { makeTimeControl } from "./time-control.ts";
 export interface RoundOptions
   extends Pick<
     ObservationOptions,
-    "plan" | "round" | "servers" | "startedAtMonotonicNs" | "profiler" | "profile" | "nameOfScript" | "database"
+    | "plan"
+    | "round"
+    | "servers"
+    | "startedAtMonotonicNs"
+    | "profiler"
+    | "profile"
+    | "nameOfScript"
+    | "database"
+    | "outside"
   > {
   topology: TopologyName;
   /** A free port for each worker, if the program serves HTTP. */
   freePorts: readonly number[];
+  /** The routes to the stubs and the hook of each worker. */
+  instruments: readonly ProcessInstruments[];
   /** Returns a job id that is unique within the run. */
   nextId(): number;
   /** Runs the `--check` commands of all rounds sequentially, because they may share scratch files. */
@@ -226,7 +237,9 @@ export class RoundResources {
   private programOf(worker: number): { command: string[] } & Pick<ReturnType<typeof makeEnvironment>, "env" | "fill"> {
     const { options, step, observation, balancer } = this;
     const { plan, servers } = options;
+    const instruments = options.outside.hasStubs || step.findsSourceLines ? options.instruments[worker - 1] : undefined;
     const variables = {
+      ...instruments?.variables,
       ...servers.variablesOf(worker),
       ...(observation?.effects.urlOf(worker) && { EFFECTS_URL: observation.effects.urlOf(worker) }),
       ...(plan.http && worker === 0 && { APP_URL: balancer?.url }),
@@ -234,16 +247,13 @@ export class RoundResources {
     };
     const { env, fill } = makeEnvironment(plan, worker, variables, options.environment);
     const timed = servers.clock?.applyTo(env, step.clockBehindS?.(worker)) ?? env;
-    return {
-      command: roleOf(plan, worker).command.map(fill),
-      env: { ...timed, ...step.environmentOf?.(worker) },
-      fill,
-    };
+    const own = { ...timed, ...step.environmentOf?.(worker) };
+    return { command: roleOf(plan, worker).command.map(fill), env: instruments?.addHook(own) ?? own, fill };
   }
 
   private startWorkers(observation: Observation): Workers {
     const { options, recorder, activity } = this;
-    const { plan, round, folder, supervisor, cwd } = options;
+    const { plan, profile, folder, supervisor, cwd } = options;
     return startWorkers({
       supervisor,
       recorder,
@@ -253,7 +263,7 @@ export class RoundResources {
       programOf: (worker) => this.programOf(worker),
       logOf: (worker) => join(folder, this.logOf(this.nameOf(worker))),
       hasWorked: () =>
-        round > 1 ||
+        profile !== undefined ||
         (hasConnected(options) && activity.workedNs() > 0) ||
         /^CROSSSLOT/.test(observation.lastError() ?? ""),
       onLine(worker, line) {

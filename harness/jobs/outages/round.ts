@@ -62,6 +62,7 @@ export async function playRound(options: RoundOptions, step: RoundSpec): Promise
       if (tickClock) testbed.movedTicks = new TickRunner(testbed, tickClock, { ...profile?.ticks, leadMs });
       else progress.started = await untilStarted(testbed, resources.ports);
       testbed.expected.startupMs = performance.now() - startedMs;
+      await options.outside.serveLocalPorts();
       startLoad(testbed, resources);
       await runTrial(testbed, resources, progress);
     });

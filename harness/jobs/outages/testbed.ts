@@ -48,6 +48,8 @@ export interface RoundSpec {
   lastsMs: number;
   /** The workers that start only after the first fault, so that its target is the only one of its role until then. */
   lateWorkers?: readonly number[] | undefined;
+  /** True if the workers report their source lines, even if they need no hook to reach the stubs. */
+  findsSourceLines?: boolean;
   clockBehindS?: ((worker: number) => number) | undefined;
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** Runs the test. If some faults did not interrupt a running job, `again` is a follow-up test that retries them. */

@@ -4,12 +4,14 @@ import { shellQuote } from "../../core/config/option.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, FaultTrialOutcome } from "../../results/app-schema.ts";
 import { findingTag, toSentence } from "../../results/causes.ts";
+import type { SourceExcerpt } from "../../results/common-schema.ts";
 import { describeAnswer } from "../../service/http.ts";
 import { type AppPlan, GIVEN_STEP } from "../../service/plan.ts";
 import { listAnswers, sentNs } from "../../service/record/events.ts";
 import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { chooseJobFix } from "../findings.ts";
 import { appliedEffects, interruptedNoJob, isMissing, isRepeated } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure } from "../judge/record.ts";
@@ -18,6 +20,7 @@ import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.
 import { findAssumptions } from "./assumptions.ts";
 import { describeToleratedFailures, explainFailure, findSuggestedFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
+import { locateEvidence } from "./source-lines.ts";
 import { faultOutcomes, makeTrialRow } from "./trial-rows.ts";
 import { findWarnings, warnOfExpiredLease, warnOfUnrecognizedLock } from "./warnings.ts";
 
@@ -26,6 +29,8 @@ type RunMetaKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "repla
 interface ResultInput {
   plan: AppPlan;
   armRounds: readonly ArmRound[];
+  /** The line that sends each kind of request. */
+  sources?: Readonly<Record<string, SourceExcerpt>> | undefined;
   /** The result's metadata, such as its id and command line, which cannot be derived from the events. `interrupted` says why the run was interrupted. */
   meta: Pick<AppResult, RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut"> & {
     interrupted?: string | undefined;
@@ -36,7 +41,7 @@ const FAKE_CLOCK_LIMITATION_NOTE =
   "the time between cron ticks, and whether a process still works at its next tick (the run advanced the clocks, and started new workers for each tick)";
 
 /** Computes the result of the timed trials from the run's configuration and event log. This is a pure function. */
-export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppResult {
+export function assembleAppResult({ plan, armRounds, sources = {}, meta }: ResultInput): AppResult {
   const { interrupted, ...envelope } = meta;
   const rounds = parseRounds(plan, armRounds);
   const record = readRecord(plan, rounds);
@@ -51,12 +56,13 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     return {
       ...explained,
       arm: "app",
+      fix: chooseJobFix(explained.check, findSuggestedFix(explained.class, record.rounds), plan.guarantee),
       property: harm.property,
       trial: harm.trial.id,
       fault: harm.trial.fault,
       ...(suspects.length > 1 && { isOfOverlap: true }),
       replay: makeRerunCommand(suspects, record, meta),
-      evidence: evidence.map((event) => ({ ...event })),
+      ...locateEvidence(evidence, sources, plan),
     };
   });
   const properties = verdict.properties.map((property): Property => {
@@ -105,7 +111,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     })),
     outcomes: record.trials.flatMap((trial) => faultOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
-    help: findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
+    help: findings[0] ? (findings[0].fix ?? null) : null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],

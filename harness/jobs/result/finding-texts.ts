@@ -1,10 +1,7 @@
 import type { FindingText } from "../../contracts/check.ts";
 
-/** The title, explanation and fix for a class of findings. `fix` is absent if the cause is not proven. */
+/** The title, explanation and fix for a class of findings. `fix` is absent if the cause is not proven, or if the general fix for a duplicate applies. */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
-
-const IDEMPOTENCY_ADVICE =
-  "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. Only --effect-http, --effect-sql and --effect-command can verify this fix. If duplicates are acceptable, use --guarantee at-least-once.";
 
 const STOLEN_LOCK_TEXTS = {
   why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. A third worker can then acquire the lock while the second is still working.",
@@ -44,27 +41,22 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "worker stood still": {
     title: "A worker was paused, and another did its job",
     why: "A lock can expire while its holder is paused. When the holder resumes, it does not know that another worker has the job.",
-    fix: `A lock alone cannot prevent this. ${IDEMPOTENCY_ADVICE}`,
   },
   "worker ended": {
     title: "A worker died before it acknowledged its job",
     why: "The queue does not know that the job was done, so it redelivers the job to another worker.",
-    fix: IDEMPOTENCY_ADVICE,
   },
   "Redis away": {
     title: "Redis did not answer for longer than the lease",
     why: "During the outage, no worker can renew a lock or acknowledge a job, so the leases expire.",
-    fix: `${IDEMPOTENCY_ADVICE} With a longer lease, this happens less often.`,
   },
   "PostgreSQL away": {
     title: "PostgreSQL restarted, and a job was done again",
     why: "A job whose statement fails is retried from the start. Without the reply to a COMMIT, a worker cannot know whether it took effect.",
-    fix: IDEMPOTENCY_ADVICE,
   },
   "connection lost": {
     title: "A server's reply was late or lost, and a job ran twice",
     why: "Without the reply, a worker cannot know whether the server executed the command. A late reply can grant a lock that has already expired.",
-    fix: IDEMPOTENCY_ADVICE,
   },
   "lock too short": {
     title: "The lock expired while its holder was working",
@@ -109,7 +101,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "check then act": {
     title: "A check-then-act race let a job run twice",
     why: "The key that marks the job as done is written only after the effect. Until then, every check reports that the job is not done.",
-    fix: "Claim the key in one command before the effect (SET key value NX), which gives at-most-once. For exactly-once, the system that receives the effect must detect duplicates.",
   },
   "without any fault": { title: "Jobs run twice even without faults", why: UNKNOWN_CAUSE_TEXT },
   unexplained: { title: "Jobs were done twice", why: UNKNOWN_CAUSE_TEXT },

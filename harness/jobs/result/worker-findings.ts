@@ -4,7 +4,7 @@ import { formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
 import { nameProvider } from "../../service/providers/advice.ts";
-import { formatJobTitle, HARMS, type Harm } from "../findings.ts";
+import { chooseJobFix, formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
 import {
   doubtLogLine,
@@ -128,7 +128,7 @@ export function explainWorkerFailure(
       fix: ofQueue
         ? undefined
         : isOwnEffect
-          ? (suggestFix(step, library) ?? appFindingTexts[kind.class]?.fix)
+          ? chooseJobFix(kind.check, suggestFix(step, library) ?? appFindingTexts[kind.class]?.fix, plan.guarantee)
           : chooseFix(fault, step, library),
     },
   };

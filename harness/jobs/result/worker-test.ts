@@ -250,7 +250,7 @@ function listFindings(
   return [...ofJob, ...ofChecks];
 }
 
-const UNSEEN_HARM = "Lost and repeated jobs were not checked, because the run saw no effect of a job.";
+const UNSEEN_HARM = "Lost and repeated jobs were not counted, because the run saw no effect that names a job.";
 
 function explainVerdict(
   timed: AppResult,
@@ -262,7 +262,8 @@ function explainVerdict(
   if (timed.status === "failed") return timed.statusReason;
   const worst = own.find((one) => one.state === "violated") ?? own.find((one) => one.state === "not tested");
   if (worst) return worst.message;
-  if (own.length === 0 && !plan.effects) return `${timed.statusReason} ${UNSEEN_HARM}`;
+  if (own.length === 0 && timed.trials?.some(({ isUncounted }) => isUncounted))
+    return `${timed.statusReason} ${UNSEEN_HARM}`;
   const hasFaults = timed.trials?.some(({ fault }) => fault) || (timed.status === "unknown" && !plan.workerFaults);
   return hasFaults ? timed.statusReason : `Injected faults: ${listSteppedFaults(plan).join(", ")}.`;
 }

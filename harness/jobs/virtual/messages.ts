@@ -14,6 +14,7 @@ import {
 } from "../../service/record/events.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
+import { chooseJobFix, HARMS } from "../findings.ts";
 import { appliedEffects, isMissing } from "../judge/guarantee.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { listRecoveryCheckJobs } from "../judge/recovery.ts";
@@ -62,15 +63,10 @@ export function describeFailure(service: Service, record: AppRecord, harm: Failu
   return [what, residue, load, evidence].flat().join("\n");
 }
 
-const IDEMPOTENCY_ADVICE =
-  "Send an idempotency key derived from the job, or store the effect in one transaction with the check. --effect-http and --effect-sql can verify that.";
-const CLAIM_FIRST_ADVICE =
-  "Claim the work with SET NX before the effect, on a key that is the same for every delivery and is kept. A crash can then lose the work, but not repeat it.";
-
 /** Advice for a duplicate, by the guarantee that the program must keep. Losses have too many causes for any. */
 export function suggestFix({ guarantee }: AppRecord, { kind, trial }: Failure, service: Service): string | undefined {
   if (kind !== "twice" || trial.graceful || wasPausedWhenCronWasDue(service)) return undefined;
-  return guarantee === "at-most-once" ? CLAIM_FIRST_ADVICE : IDEMPOTENCY_ADVICE;
+  return chooseJobFix(HARMS.repeated.check, undefined, guarantee);
 }
 
 function describeWorkload(service: Service, { kind }: Failure): string[] {

@@ -1,10 +1,13 @@
 // Finds the source line that sent each command: through a preloaded hook in Node, and otherwise from an SQL comment.
+
 import { existsSync } from "node:fs";
 import type { Socket } from "node:net";
 import { resolve } from "node:path";
 import { unescape as decodeLeniently } from "node:querystring";
 import { createInterface } from "node:readline";
+import { groupBy } from "../../core/collections.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
+import { findPackageOfFile } from "../../traffic/places/places.ts";
 import type { CommandSourceLine } from "./preload/settings.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
@@ -13,8 +16,15 @@ const SOURCE_LINE_TIMEOUT_MS = 20_000;
 /** Matches the file and line in a sqlcommenter SQL comment, such as the `source_location` tag that Rails writes. */
 const SOURCE_LOCATION_TAG = /\b(?:file|source_location)='([^']+)'/;
 
+interface HookedProcess {
+  sender: string;
+  socket: Socket;
+  lines: AsyncIterator<string>;
+}
+
 export class SourceLineFinder {
-  private readonly processes = new Set<{ sender: string; socket: Socket; lines: AsyncIterator<string> }>();
+  private readonly processes = new Set<HookedProcess>();
+  private isCollecting = false;
 
   add(sender: string, socket: Socket): void {
     const process = {
@@ -25,11 +35,25 @@ export class SourceLineFinder {
         [Symbol.asyncIterator](),
     };
     this.processes.add(process);
+    if (this.isCollecting) void this.ask("begin", [process]);
     socket.on("close", () => this.processes.delete(process));
   }
 
   async begin(): Promise<void> {
     await this.ask("begin");
+  }
+
+  /** Runs `work`, and resolves with the line of the user's code for each kind of request that only one line has sent. */
+  async collect(work: () => Promise<unknown>): Promise<Map<string, string>> {
+    this.isCollecting = true;
+    await this.begin();
+    await work().finally(() => Object.assign(this, { isCollecting: false }));
+    const lines = new Map<string, string>();
+    for (const [kind, same] of groupBy(await this.ask("finish"), ({ kind }) => kind)) {
+      const [place, other] = new Set(same.flatMap(({ place }) => (place && !findPackageOfFile(place) ? place : [])));
+      if (place && !other) lines.set(kind, place);
+    }
+    return lines;
   }
 
   /** Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the same command in another process are used if they agree. */
@@ -45,8 +69,11 @@ export class SourceLineFinder {
     }
   }
 
-  private async ask(line: "begin" | "finish"): Promise<(CommandSourceLine & { sender: string })[]> {
-    const answers = [...this.processes].map(async ({ sender, socket, lines }) => {
+  private async ask(
+    line: "begin" | "finish",
+    processes = [...this.processes],
+  ): Promise<(CommandSourceLine & { sender: string })[]> {
+    const answers = processes.map(async ({ sender, socket, lines }) => {
       socket.write(`${line}\n`);
       const answer = lines
         .next()

@@ -56,6 +56,7 @@ export class StubRouter {
   private readonly tls: TlsTermination;
   private readonly stubPorts = new Map<string, number>();
   private readonly refusalsFile: string;
+  private readonly servedAddresses = new Set<string>();
   private readonly sendmail: string;
   private nameServer: { close(): void } | undefined;
 
@@ -88,7 +89,8 @@ export class StubRouter {
 
   /** Serves the default stubs on their standard ports in a private network, except for ports that the service itself has taken. */
   async serveKnownPorts(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
-    if (!this.nameServer) return;
+    if (!this.nameServer || this.servedAddresses.has(address)) return;
+    this.servedAddresses.add(address);
     const serve = (numbers: readonly number[], onSocket: (socket: Socket) => void) =>
       Promise.allSettled(numbers.map((port) => this.options.ports.listen(onSocket, port, address)));
     if (address === STUB_ADDRESS)

@@ -79,14 +79,15 @@ export class Stubs {
   /** Whether hosts without a stub of their own get the default one. */
   readonly hasDefaults: boolean;
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
-  private readonly testbed: Testbed;
+  /** Undefined if the stubs cannot send webhooks. */
+  private readonly testbed: Testbed | undefined;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
   private trial: ScenarioTrial | undefined;
   private setupCallCount: number | undefined;
   /** The webhooks that stubs will send once the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
-  constructor({ services = {}, ignore = [], hasDefaultStubs = false }: LoadedScenario, testbed: Testbed) {
+  constructor({ services = {}, ignore = [], hasDefaultStubs = false }: LoadedScenario, testbed?: Testbed) {
     this.ignored = ignore;
     this.hasDefaults = hasDefaultStubs;
     this.services = services;
@@ -241,6 +242,7 @@ export class Stubs {
 
   private async planCallback([path, init]: WebhookArguments): Promise<void> {
     const { testbed } = this;
+    if (!testbed) return;
     const mode = this.trial?.mode;
     const send = () =>
       createClient(testbed.send, { method: "POST", signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) })(path, init)

@@ -9,7 +9,7 @@ const ORDINARY_RETRIES = { attempts: BULLMQ_ATTEMPTS, backoff: 1_000 };
 
 /** A fault can make a statement fail, and with BullMQ's default of one attempt, that would lose a job in every program. No fault fails a line or a request. */
 const needsRetries = ({ work, effects }: AppPlan): boolean =>
-  work.from === "bullmq" && work.jobOptions === undefined && effects?.in === "sql";
+  work.from === "bullmq" && work.jobOptions === undefined && (effects?.in === "sql" || effects?.in === "calls");
 
 /** A stepped job needs retries, unless only an effect option observes it. */
 const getsOrdinaryRetries = (plan: AppPlan): boolean =>

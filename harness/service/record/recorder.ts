@@ -52,6 +52,7 @@ export class Recorder {
   private readonly incarnations = new Map<number, number>();
   /** The job whose request first had each Idempotency-Key. */
   private readonly jobsByKey = new Map<string, string>();
+  private readonly offered = new Set<string | undefined>();
   private forbiddenLines = 0;
 
   constructor(options: RecorderOptions) {
@@ -90,7 +91,13 @@ export class Recorder {
 
   /** @param job undefined: the `--start` command adds a batch */
   noteOffer(job?: string, uuid?: string): void {
+    this.offered.add(job).add(uuid);
     this.add({ op: "arrive", phase: "invoke", job, detail: { uuid } });
+  }
+
+  /** Whether a job of this round has this number or UUID. */
+  hasOffered(name: string): boolean {
+    return this.offered.has(name);
   }
 
   noteOfferEnd(job: string, isAccepted: boolean): void {
