@@ -20,6 +20,8 @@ export interface ReportDocument {
   overview?: ReportTable | undefined;
   /** How much ran in all, by unit. The property table says so if its checks applied to less: `350 of 351 schedules`. */
   totals?: Readonly<Record<string, number>>;
+  /** True if `figures` is the table of situations. It replaces the passed checks of a job's effect, and a section lists what was not tested. */
+  hasSituations?: boolean;
   /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
   /** The headline figures, shown above the property table. */

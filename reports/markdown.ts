@@ -79,7 +79,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
     return [name, { text: `${sign} ${propertyStateLabel(state)}`, tone }, detail];
   });
   return [
-    renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }),
+    cells.length > 0 ? renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }) : "",
     ...rows
       .filter(({ evidence }) => evidence.length > 0)
       .slice(0, maxDefects)

@@ -90,12 +90,14 @@ const explanations: Record<DefaultFaultName, Explanation> = {
 export function defaultFaultsSection(): string {
   const rows = DEFAULT_FAULTS.map((name) => {
     const { effect, source } = explanations[name];
-    return [code(name), effect, getSituation(name).isRare ? `only some setups: ${source}` : source];
+    const { isStepped, isTimed = true, inSearch, isRare } = getSituation(name);
+    const ways = [isStepped && "stepped", isTimed && "timed", inSearch && "virtual"].filter(Boolean).join(", ");
+    return [code(name), ways, effect, isRare ? `only some setups: ${source}` : source];
   });
   return [
     "## Default faults of `harness app`",
-    "`--only-faults` and `--skip-faults` take these names.",
-    table(["fault", "effect in a real run", "cause in production"], rows),
+    "`--only-faults` and `--skip-faults` take these names. [The table of situations](app.md#situations) explains stepped and timed tests.",
+    table(["fault", "tested", "effect in a real run", "cause in production"], rows),
     "`redis-kill` loses all data in `harness app` and in manual fault plans. In the searches of `harness explore`, Redis comes back with its data.",
   ].join("\n\n");
 }

@@ -61,7 +61,7 @@ export const appOptions = {
     group: PROGRAM_HELP_GROUP,
     type: oneOf("host", "private"),
     summary:
-      "private: run in an isolated network, where localhost:5432 and localhost:6379 are the run's own servers. Needs Linux",
+      "private: run in an isolated network, where localhost:5432 and localhost:6379 are the run's own servers, and a job's outside hosts are stubbed. Needs Linux",
   }),
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
@@ -128,7 +128,7 @@ export const appOptions = {
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
     summary:
-      "Delivery guarantee: whether a fault may lose or duplicate a job. A graceful shutdown must never lose or duplicate an accepted job",
+      "Delivery guarantee: whether a fault may lose or duplicate a job. A graceful shutdown must never lose or duplicate an accepted job. Without an effect option, the one call in flight may be repeated unless you type exactly-once",
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",

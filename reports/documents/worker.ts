@@ -1,11 +1,17 @@
-// The parts of a report that only the worker test has: what one job did, and a row for each situation.
+// The report of a queue worker: what one job did, and a row for each situation.
+
 import { groupBy } from "../../harness/core/collections.ts";
-import { type AppResult, isOnlyStepped, type WorkerTest } from "../../harness/results/app-schema.ts";
+import { getSituation } from "../../harness/jobs/situations.ts";
+import {
+  type AppResult,
+  type FaultTrialOutcome,
+  isOnlyStepped,
+  type WorkerTest,
+} from "../../harness/results/app-schema.ts";
 import type { ReportDocument, ReportTable, TableCell } from "../document.ts";
-import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
+import { escapeAndTruncate, formatDuration, joinWithAnd, plural } from "../format.ts";
 
 const MAX_NAMES = 4;
-const ALL_ROWS = 6;
 
 function listNames(all: readonly string[]): string {
   const names = [...groupBy(all, (name) => name)].map(
@@ -42,40 +48,83 @@ function showOutcome({ state, outcome, conditions = [] }: WorkerTest["rows"][num
   return text === "" ? state : `${state}: ${text}`;
 }
 
-/** Puts the table of situations first. If the run had no timed trial, the terminal shows nothing else. */
-export function addWorkerRows(document: ReportDocument, result: AppResult, { job, rows }: WorkerTest): ReportDocument {
-  const { limits = [], status } = result;
-  const table: ReportTable = {
-    head: ["Situation", "The job's effect"],
-    align: "ll",
-    rows: rows.map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
-  };
-  if (!isOnlyStepped(result)) return { ...document, figures: rows.length > 0 ? table : undefined };
-  const notes = [
-    ...limits.map(({ message }) => `Not guaranteed: ${message}`),
-    `Not tested: ${rows.length < ALL_ROWS ? "the faults that you skipped, " : ""}server outages, and effects in files. The report lists the rest.`,
+function showTrial({
+  offered,
+  lost,
+  twice,
+  recoveredAfterMs,
+  harm,
+  struck,
+  isUncounted,
+}: FaultTrialOutcome): TableCell {
+  const harms = [
+    lost > 0 && `${lost} lost`,
+    twice > 0 && `${twice} repeated`,
+    recoveredAfterMs === null && "no recovery",
   ];
+  const text = harms.filter(Boolean).join(", ") || "a check fails";
+  if (harm) return harm === "violation" ? { text: `✗ ${text}`, tone: "bad" } : `${text} (not guaranteed)`;
+  if (!struck) return "not tested";
+  const facts = [
+    !isUncounted && `${plural(offered, "job")} once`,
+    typeof recoveredAfterMs === "number" && `recovered after ${formatDuration(recoveredAfterMs)}`,
+  ];
+  return { text: `✓ ${facts.filter(Boolean).join(", ") || "no failure"}`, tone: "good" };
+}
+
+const nameTrial = ({ fault, role }: FaultTrialOutcome): string =>
+  escapeAndTruncate(
+    `under load: ${fault === null ? "no fault" : getSituation(fault).when}${role ? ` (${role})` : ""}`,
+    100,
+  );
+
+/** Puts the table of situations first. The details of steps and trials remain in the report. */
+export function addWorkerRows(document: ReportDocument, result: AppResult, { job, rows }: WorkerTest): ReportDocument {
+  const { limits = [], leftOut = [], trials = [], status } = result;
+  const hasFailed = status === "failed";
+  const cells = [
+    ...rows
+      .filter(({ state }) => !(hasFailed && state === "not applicable"))
+      .map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
+    ...trials.filter(({ round }) => round > 0).map((trial) => [nameTrial(trial), showTrial(trial)]),
+  ];
+  // Above a defect, the table is as short as it can be.
+  const table: ReportTable = { head: [hasFailed ? "" : "Situation", "The job's effect"], align: "ll", rows: cells };
+  const figures = cells.length > 0 ? table : undefined;
+  const isStepped = isOnlyStepped(result);
+  const untested = {
+    id: "untested",
+    title: "Not tested",
+    notInTerminal: true,
+    blocks: leftOut.length > 0 ? [{ list: leftOut }] : [],
+  };
+  const notes = [...limits.map(({ message }) => `Not guaranteed: ${message}`), ...summarizeUntested(leftOut)];
   return {
     ...document,
-    setting: job ? describeJob(job) : document.setting,
-    // Above a defect, the table is as short as it can be.
-    figures:
-      job && status === "failed"
-        ? {
-            ...table,
-            head: ["", table.head[1]!],
-            rows: table.rows.filter((_, at) => rows[at]!.state !== "not applicable"),
-          }
-        : job && table,
-    sections: document.sections
-      .filter(({ id }) => id === "steps")
-      .map((section) => ({ ...section, explainsDefects: false, notInTerminal: true })),
+    hasSituations: figures !== undefined,
+    setting: job && (isStepped || job.calls.length > 0) ? describeJob(job) : document.setting,
+    figures,
+    sections: [
+      ...document.sections
+        .filter(({ id }) => !isStepped || id === "steps")
+        .map((section) => ({ ...section, explainsDefects: false, notInTerminal: true })),
+      ...(figures ? [untested] : []),
+    ],
     terminalSummary: {
-      figures: job ? [{ table }] : [],
+      figures: figures ? [{ table }] : [],
       notes: status === "passed" ? notes : [],
       isForEveryVerdict: true,
     },
   };
+}
+
+/** Names the first things that were not tested, with the reason for the first, in about two lines. */
+function summarizeUntested([first, ...others]: readonly string[]): string[] {
+  if (first === undefined) return [];
+  const names = others.slice(0, 2).map((item) => item.replace(/ \(.*/s, ""));
+  return [
+    `Not tested: ${[first, ...names].join("; ")}.${others.length > names.length ? " The report lists the rest." : ""}`,
+  ];
 }
 
 /** The verdict of a worker test that passed or failed. */

@@ -141,7 +141,7 @@ function configuration(config: Readonly<Record<string, unknown>>): Markup {
 export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
   const lists = groups.map(
     ({ arm, rows, tested }) =>
-      html`${arm !== undefined && html`<h4>${arm}</h4>`}<ul aria-label="Properties">${rows.map(renderRow)}</ul>${tested !== "" && html`<p class="small quiet">${tested}</p>`}`,
+      html`${arm !== undefined && html`<h4>${arm}</h4>`}${rows.length > 0 && html`<ul aria-label="Properties">${rows.map(renderRow)}</ul>`}${tested !== "" && html`<p class="small quiet">${tested}</p>`}`,
   );
   return html`<div class="properties">${lists}${leftOut !== undefined && html`<p class="small quiet">${leftOut}</p>`}</div>`;
 }

@@ -77,10 +77,13 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
   return groups.map((group) => ({ ...group, rows: [...group.rows, REST_OF_RUN] }));
 }
 
+/** The properties that a table of situations shows row by row. A tick for "exactly once" would contradict a repeat that is not guaranteed. */
+const OF_SITUATIONS = / once$|^(idempotent|each fault)$/;
+
 /** Builds the property table. Undefined for results without properties, such as comparisons. */
 export function propertyTableOf(
   result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "known">,
-  { defects = [], totals }: Pick<ReportDocument, "defects" | "totals"> = {},
+  { defects = [], totals, hasSituations }: Pick<ReportDocument, "defects" | "totals" | "hasSituations"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
@@ -106,7 +109,7 @@ export function propertyTableOf(
   });
   const groups: PropertyGroup[] = [...arms].map(([arm, own]) => ({
     arm: arms.size > 1 && arm !== "" ? escapeAndTruncate(arm, 200) : undefined,
-    rows: own.map(rowOf),
+    rows: own.filter(({ name, state }) => !(hasSituations && state === "held" && OF_SITUATIONS.test(name))).map(rowOf),
     tested: testedText(
       own,
       unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined,
@@ -115,7 +118,10 @@ export function propertyTableOf(
   }));
   return {
     groups: result.status === "interrupted" ? addRestOfRun(groups) : groups,
-    leftOut: leftOut.length === 0 ? undefined : `Not covered: ${escapeAndTruncate(leftOut.join("; "), 1000)}.`,
+    leftOut:
+      leftOut.length === 0 || hasSituations
+        ? undefined
+        : `Not covered: ${escapeAndTruncate(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
     assumptions: assumptions.map(({ message, override }) =>
       escapeAndTruncate(`${message} To replace this assumption: ${override}`, 1000),

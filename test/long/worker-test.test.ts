@@ -81,7 +81,7 @@ test.each([
   ["plain local", ["--only-faults", "redeliver"], '"localhost:4010": () =>'],
   ["plain picky", ["--job-options", '{"removeOnFail":true}'], "Cannot read properties"],
   ["plain unconfigured", [], "MAIL_KEY is missing"],
-  ["plain http", ["--network", "private", "--effect", "completed (.+)"], "fetch failed"],
+  ["plain picky", ["--network", "private", "--effect", "completed (.+)"], "Cannot read properties"],
   [
     "plain nothing",
     ["--network", "private", "--only-faults", "worker-kill", "--effect", "completed (.+)"],

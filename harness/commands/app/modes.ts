@@ -106,7 +106,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     name: "jobs on real processes",
     work: "jobs",
     isVirtual: false,
-    summary: "Redelivery, crashes and outages, in any language",
+    summary: "The worker test, and outages under load, in any language",
     refuses: [ONLY_FOR_SEARCHES],
     ignores: [],
     needs: ["reachableTicks"],
