@@ -5,13 +5,22 @@ import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
 import { resolveDistFile } from "../core/folders.ts";
 import { killProcessGroup, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
+import type { SuggestedCallExpression } from "../lock/call/suggest/suggest-call.ts";
 import { quotedLines } from "../service/shell.ts";
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { LockProbeResult } from "./module-probe/make-lock.ts";
 
-/** How long a user's module may compute after reading its last source file, and how long it may wait. Machine load does not count against either. */
-const LIMITS = { processorS: 15, waitMs: 60_000 };
-/** The wall-clock limit for a module that blocks without using the CPU, for example in a synchronous child process. */
+interface ProbeLimits {
+  /** How long a user's module may compute after reading its last source file. Machine load does not count against it. */
+  processorS: number;
+  /** How long the module may wait. Machine load does not count against it. */
+  waitMs: number;
+  /** The wall-clock limit of the whole probe. */
+  totalMs?: number;
+}
+
+const LIMITS: ProbeLimits = { processorS: 15, waitMs: 60_000 };
+/** The default wall-clock limit, for a module that blocks without using the CPU, for example in a synchronous child process. */
 const BLOCKED_MS = 600_000;
 /** The maximum number of child processes that test-load users' modules concurrently. */
 const LANES = 2;
@@ -24,7 +33,7 @@ const DRAIN_MS = 1_000;
 export type ModuleProbeMessage = "begins" | "came back" | "still waits" | ModuleFacts;
 
 type ModuleFacts = LockProbeResult &
-  Pick<ModuleProbe, "description" | "advice" | "isAdapter"> & {
+  Pick<ModuleProbe, "description" | "advice" | "suggestion" | "isAdapter"> & {
     /** The message of the first network call that the guard refused. It explains a module that then exits or hangs. */
     networkRefusal?: string;
     /** True once the lock's first acquire has started. The probe ignores a later hang, because the actual run will report it. */
@@ -52,12 +61,16 @@ export interface ModuleProbe {
   description?: LockDescription | undefined;
   /** A suggested `--call` command or wrapper. Set only if `commandToAdvise` was given. */
   advice?: string | undefined;
+  /** The `--call` behind that advice. */
+  suggestion?: SuggestedCallExpression | undefined;
   /** True if a module of `--crdt` ran under the I/O guards, and exported a CRDT adapter. */
   isAdapter?: boolean | undefined;
 }
 
 interface ProbeOptions {
-  limits?: typeof LIMITS;
+  limits?: ProbeLimits;
+  /** The module's working folder. Default: that of this process. */
+  cwd?: string;
   /** If set, the probe also calls the module's createLock with these options. */
   lockOptions?: Readonly<Record<string, unknown>>;
   /** True if the module will only be simulated, so its file writes are redirected to memory during the test load. */
@@ -92,17 +105,15 @@ const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.re
  * Test-loads a user's module in a child process, in case it exits or hangs on import. Exceptions from non-lock modules are reported
  * later, by the real load. createLock may throw or wait here, because no Redis is running yet.
  */
-export function probeModule(
-  path: string,
-  { limits = LIMITS, lockOptions, isVirtual = false, isCrdt = false, commandToAdvise }: ProbeOptions = {},
-): Promise<ModuleProbe> {
+export function probeModule(path: string, options: ProbeOptions = {}): Promise<ModuleProbe> {
+  const { lockOptions, isVirtual, isCrdt, commandToAdvise } = options;
   const isolation = isCrdt ? "replicas" : isVirtual ? "memory" : "disk";
   const key = JSON.stringify([path, lockOptions, isolation, commandToAdvise]);
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
     probe = (lanes[lane] as Promise<unknown>).then(async () => {
-      const result = await startProbe(path, limits, lockOptions, isolation, commandToAdvise);
+      const result = await startProbe(path, isolation, options);
       // Never reuse a result that lifts the I/O guards, because the file may change before the caller's next run.
       if (result.isAdapter) probes.delete(key);
       return result;
@@ -120,11 +131,10 @@ export async function whyNotLoadable(path: string): Promise<string | undefined> 
 
 function startProbe(
   path: string,
-  { processorS, waitMs }: typeof LIMITS,
-  lockOptions: ProbeOptions["lockOptions"],
   isolation: "replicas" | "memory" | "disk",
-  commandToAdvise = "",
+  { limits = LIMITS, lockOptions, commandToAdvise = "", cwd }: ProbeOptions,
 ): Promise<ModuleProbe> {
+  const { processorS, waitMs, totalMs = BLOCKED_MS } = limits;
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
     const args = [
@@ -140,6 +150,7 @@ function startProbe(
       stdio: ["pipe", "pipe", "pipe", "ipc"],
       // A separate process group, so that processes that the module starts are ended too.
       detached: true,
+      cwd,
     });
     let exitCode = "";
     child.stdout?.setEncoding("utf8").on("data", (text: string) => {
@@ -173,9 +184,9 @@ function startProbe(
       if (message === "begins") {
         begins = true;
         timer = setTimeout(() => {
-          waitedS = BLOCKED_MS / 1000;
+          waitedS = totalMs / 1000;
           killProcessGroup(child);
-        }, BLOCKED_MS);
+        }, totalMs);
       }
       if (message === "still waits") waitedS = waitMs / 1000;
       cameBack ||= message === "came back";
@@ -191,8 +202,8 @@ function startProbe(
         } else if (exitCode === TIME_USED_UP && !made.isAcquiring) {
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
-          const { flaw: noLock, capabilities, description, advice, isAdapter } = made;
-          resolve({ noLock, capabilities, description, advice, isAdapter });
+          const { flaw: noLock, capabilities, description, advice, suggestion, isAdapter } = made;
+          resolve({ noLock, capabilities, description, advice, suggestion, isAdapter });
         }
       }),
     );

@@ -21,6 +21,7 @@ import {
   runReporters,
   updateLiveHtmlReport,
 } from "./reporters.ts";
+import { warnOfExamples } from "./templates/recognize.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
 import { type HoldfastVersionInfo, readHoldfastVersionInfo, readTestedCodeRevision } from "./version.ts";
 
@@ -75,7 +76,7 @@ export async function recordRun<Kind extends Result["kind"]>(
   const run = new Run(options);
   try {
     const judged = await work(run).catch((error: unknown) => run.resultAfter(error));
-    const result = applyAcceptedFindings(judged, options.request.accepted ?? []);
+    const result = applyAcceptedFindings(warnOfExamples(judged, options.io.cwd), options.request.accepted ?? []);
     run.store(result);
     return { result: redactSecretsIn(result), folder: run.folder, error: run.error };
   } finally {

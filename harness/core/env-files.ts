@@ -134,7 +134,7 @@ export function listFolder(folder: string) {
  */
 const ASSIGNMENT = /^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|: )[ \t]*(?:"([^"]*)"|'([^']*)'|`([^`]*)`|(.*))/gm;
 
-function readVariables(path: string): Record<string, string> {
+export function readVariables(path: string): Record<string, string> {
   let text: string;
   try {
     // Read only regular files: `.env` may be a Python virtual environment's folder, or a password manager's pipe.

@@ -14,6 +14,11 @@ const loaded = async (module: Promise<{ command: unknown }>): Promise<Command> =
 /** Every command, in the order of the help. */
 export const commandIndex: readonly CommandEntry[] = [
   {
+    name: "scan",
+    summary: "Lists what can be tested in this project, with a command for each",
+    load: () => loaded(import("./scan.ts")),
+  },
+  {
     name: "lock",
     summary: "Tests and benchmarks a Redis lock: runs the same jobs with and without it, under the same faults",
     load: () => loaded(import("./lock.ts")),
@@ -115,7 +120,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "init",
-    summary: "Writes a configuration file, an example lock, an example CRDT and a CI workflow",
+    summary: "Scans this project, and writes a configuration file, examples and a CI workflow",
     load: () => loaded(import("./init.ts")),
   },
   {

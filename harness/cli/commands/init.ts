@@ -2,7 +2,11 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
+import type { CommandIo } from "../../commands/io.ts";
+import { dependsOn, readManifest } from "../../commands/manifest.ts";
 import { builtInSimulationFolder } from "../../commands/simulation/find.ts";
+import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../../commands/templates/scenario.ts";
+import { type Template, templates } from "../../commands/templates/templates.ts";
 import { tryRunGit } from "../../commands/version.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isSetByUser, option, shellQuote, stringParser } from "../../core/config/option.ts";
@@ -10,8 +14,6 @@ import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts
 import { tryOr } from "../../core/try-or.ts";
 import { languageBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
-import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../init/scenario.ts";
-import { type Template, templates } from "../init/templates.ts";
 
 const languages: readonly string[] = BRIDGED_LANGUAGES.map(({ name }) => name);
 const group = "Files";
@@ -38,7 +40,7 @@ export const command = defineCommand({
     force: flag({ group, summary: "Replace existing files" }),
   },
   examples: [
-    { command: "init", does: "writes into this folder; existing files do not change" },
+    { command: "init", does: "lists what can be tested here, and writes examples; existing files do not change" },
     { command: "init --dir locks-under-test", does: "writes the files into another folder" },
     { command: "init rate-limiter", does: "writes a simulation and its program, as a template for your own" },
     { command: "init scenario", does: "writes a small service with a race condition, and its scenario" },
@@ -46,9 +48,9 @@ export const command = defineCommand({
   ],
   async run({ options: { values, origins }, positionals: [simulation] }, io) {
     const folder = resolve(io.cwd, values.dir);
-    const application = applicationCommand(manifestOf(folder));
     const isOfRuns = values.fromApp || values.ci;
     if (isOfRuns && simulation) throw invalidOptionsError(`Give either ${simulation}, or --from-app and --ci.`);
+    const commands = isOfRuns || simulation ? [] : await printScan(io);
     const files = isOfRuns
       ? [
           ...(values.fromApp ? [await makeFileOfService(io.cwd, folder)] : []),
@@ -56,7 +58,7 @@ export const command = defineCommand({
         ]
       : simulation
         ? (languages.includes(simulation) ? filesOfLanguage : filesOfSimulation)(simulation)
-        : filesFor(application);
+        : filesFor(commands.find((line) => line.includes(" --bullmq ")));
     for (const { path, does, contents, notes = [] } of files) {
       const file = join(folder, path);
       if (existsSync(file) && !values.force) {
@@ -99,11 +101,22 @@ export const command = defineCommand({
       io.stdout(`\nNext: npx harness explore ${file}\nIts broken version: npx harness explore ${file}#broken\n`);
       return 0;
     }
-    if (application !== undefined) io.stdout(`\nTest whether your queue workers lose or repeat a job: ${application}`);
-    io.stdout("\nNext: npx harness lock, and npx harness converge\n");
+    io.stdout(
+      commands.length > 0
+        ? `\nThose files test only Holdfast's examples. To test your own code, run:\n  ${commands[0]}\n`
+        : "\nNext: npx harness lock, and npx harness converge\n",
+    );
     return 0;
   },
 });
+
+/** Prints what can be tested in the project, and returns the commands. */
+async function printScan({ cwd, stdout }: CommandIo): Promise<string[]> {
+  const { formatCommand, formatScan, scanProject } = await import("../../commands/scan/scan.ts");
+  const scan = await scanProject(cwd);
+  stdout(`${formatScan(scan, cwd)}\n`);
+  return scan.groups.flat().map((suggestion) => formatCommand(suggestion, cwd));
+}
 
 const noRun = (commands: string, cwd: string): UsageError =>
   new UsageError(
@@ -154,35 +167,16 @@ const filesOfLanguage = (name: string): Template[] =>
     contents: readFileSync(join(languageBridgeFolder(name), path), "utf8"),
   }));
 
-interface Manifest {
-  dependencies?: Readonly<Record<string, string>>;
-  scripts?: Readonly<Record<string, string>>;
-}
-
-function manifestOf(folder: string): Manifest {
-  return tryOr(() => JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest, {});
-}
-
-/**
- * The command that tests the workers of this package, if it uses BullMQ or Bull. Undefined: it uses neither.
- */
-export function applicationCommand({ dependencies = {}, scripts = {} }: Manifest): string | undefined {
-  if (!("bullmq" in dependencies || "bull" in dependencies)) return undefined;
-  const script = Object.keys(scripts).find((name) => /worker|consumer/i.test(name));
-  const worker = script === undefined ? "node worker.js" : `npm run ${script}`;
-  return `npx harness app ${"bullmq" in dependencies ? "--bullmq QUEUE" : "--start 'node enqueue.js {id}'"} -- ${worker}`;
-}
-
 /** The templates. The workflow also has the command that tests the workers of the package. */
 export function filesFor(application: string | undefined): readonly Template[] {
   if (application === undefined) return templates;
   const step = `
-      # This tests your own workers. Fill in your queue and a job's --data, or the command that adds a job
+      # This tests your own workers. Run the command on your machine first
       # (node_modules/holdfast/docs/guides/queue-worker.md). Then remove the #.
       # - run: ${application}
       #   if: always()`;
   const before = "\n      - uses: actions/upload-artifact@v6";
-  return templates.map((file) => ({ ...file, contents: file.contents.replace(before, `${step}${before}`) }));
+  return templates.map((file) => ({ ...file, contents: file.contents.replace(before, () => step + before) }));
 }
 
 const RESULTS_PATTERN = "harness-results/";
@@ -216,8 +210,7 @@ function canResolve(name: string, folder: string): boolean {
     createRequire(join(folder, "x.js")).resolve(`${name}/package.json`);
     return true;
   } catch {
-    const manifest = join(folder, "package.json");
-    return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).name === name;
+    return readManifest(folder).name === name;
   }
 }
 
@@ -226,15 +219,10 @@ function canResolve(name: string, folder: string): boolean {
  * is not enough, because it can disappear with the next install.
  */
 function isNamed(name: string, folder: string): boolean {
-  const manifest = join(folder, "package.json");
-  if (!existsSync(manifest)) {
+  if (!existsSync(join(folder, "package.json"))) {
     const above = dirname(folder);
     return above === folder || isNamed(name, above);
   }
-  try {
-    const { name: own, dependencies, devDependencies, peerDependencies } = JSON.parse(readFileSync(manifest, "utf8"));
-    return own === name || name in { ...dependencies, ...devDependencies, ...peerDependencies };
-  } catch {
-    return true;
-  }
+  const fields = readManifest(folder);
+  return fields.name === name || dependsOn(fields, name);
 }

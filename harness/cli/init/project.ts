@@ -1,9 +1,8 @@
 // What a workflow must know of the project that it tests.
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve, sep } from "node:path";
-import { z } from "zod";
+import { readManifest } from "../../commands/manifest.ts";
 import { tryRunGit } from "../../commands/version.ts";
-import { tryReadJsonFile } from "../../core/text-file.ts";
 
 export interface Project {
   /** The top of the repository. All other paths are relative to it. */
@@ -24,21 +23,6 @@ export interface MissingPackage {
   path: string;
   reason: "outside the repository" | "ignored by git";
 }
-
-const dependencyList = z.record(z.string(), z.string()).optional().catch(undefined);
-const withNode = z.object({ node: z.string() }).optional().catch(undefined);
-const manifestSchema = z
-  .object({
-    packageManager: z.string().optional(),
-    dependencies: dependencyList,
-    devDependencies: dependencyList,
-    engines: withNode,
-    volta: withNode,
-    scripts: z.object({ build: z.string().optional() }).optional(),
-  })
-  .catch({});
-
-const readManifest = (folder: string) => manifestSchema.parse(tryReadJsonFile(join(folder, "package.json")));
 
 /** Node has no Corepack from version 25 on. */
 const COREPACK = "(command -v corepack || npm install --global corepack) && corepack enable";
@@ -69,7 +53,7 @@ export function readProject(cwd: string): Project {
       ? { "node-version-file": fromRoot(versionFile) }
       : { "node-version": process.versions.node.split(".")[0]! },
     install: { command: install, folder: fromRoot(folder) },
-    build: readManifest(here).scripts?.build && `${name} run build`,
+    build: readManifest(here).scripts.build && `${name} run build`,
     missingPackages: [...new Set([here, folder])].flatMap((one) => findMissingPackages(one, root)),
   };
 }

@@ -6,9 +6,9 @@ import { readPostgresSetup } from "../../commands/app/postgres.ts";
 import { appOptionTable } from "../../commands/app/request.ts";
 import type { StoredAppArguments } from "../../commands/app/stored-options.ts";
 import { extractServiceOptions } from "../../commands/app/virtual/read-options.ts";
+import type { Template } from "../../commands/templates/templates.ts";
 import { flagName, resolveOptions } from "../../core/config/option.ts";
 import { chooseFaults } from "../../jobs/virtual/faults.ts";
-import type { Template } from "./templates.ts";
 
 /** @param folder where the file goes. The run was started in `cwd` */
 export function makeSimulationFile({ options, command }: StoredAppArguments, cwd: string, folder: string): Template {

@@ -2,11 +2,11 @@
 import { posix } from "node:path";
 import { stringify } from "yaml";
 import { joinWithAnd } from "../../../reports/format.ts";
+import type { Template } from "../../commands/templates/templates.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
 import { listVariables, type Subject } from "./subjects.ts";
-import type { Template } from "./templates.ts";
 import { EVERYTHING_BUT_DOCS } from "./watched-files.ts";
 
 // --no-install: if holdfast is missing in package.json, npx must not fetch another package named "harness".

@@ -77,7 +77,7 @@ await say(module === TIMED_OUT ? "still waits" : "came back");
 if (module && module !== TIMED_OUT && options) {
   if (commandToAdvise) {
     const { suggestLockCallOption } = await import("./advise-call.ts");
-    await say({ advice: await suggestLockCallOption(module, path, stubPort, commandToAdvise) });
+    await say(await suggestLockCallOption(module, path, stubPort, commandToAdvise));
   } else if (call !== undefined) {
     const onSetUp = (description: LockDescription) => say({ description, isAcquiring: true });
     await say({ description: await probeLockCallExpression(module, path, options, stubPort, onSetUp) });

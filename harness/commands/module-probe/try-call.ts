@@ -5,6 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createLockAdapterFromCallOption, hasFixedLockKey } from "../../lock/call/call.ts";
 import type { ModuleExports } from "../../lock/call/project.ts";
+import { SOME_TEXT } from "../../lock/call/suggest/arguments.ts";
 import type { CallAttemptResult, LockCallTester } from "../../lock/call/suggest/suggest-call.ts";
 import { TTL_MS as SEARCH_TTL_MS } from "../../lock/explore/schedule.ts";
 
@@ -60,6 +61,13 @@ export function createLockCallTester(module: ModuleExports, path: string, port: 
     return ttlsMs;
   }
 
+  async function storesFiller([key]: readonly string[]): Promise<boolean> {
+    const filler: string = JSON.parse(SOME_TEXT);
+    if (key === undefined || key.includes(filler)) return false;
+    await observer.select(0);
+    return (await observer.get(key).catch(() => null)) === filler;
+  }
+
   async function cycle(call: string, trial: CallAttemptResult): Promise<string | undefined> {
     const name = `holdfast${++counts.calls}probe`;
     const $inspect = (value: unknown, work: () => unknown) => {
@@ -77,6 +85,7 @@ export function createLockCallTester(module: ModuleExports, path: string, port: 
     const held = [...(await readTtls())].filter(
       ([key]) => hasFixedLockKey({ call }) || key.includes(name) || /[\da-f]{8}/.test(key),
     );
+    trial.storesFiller = await storesFiller(held.map(([key]) => key));
     const release = await inTime(lock.release(name, grant.token));
     if ("error" in release) throw release.error;
     if (held.length === 0) return "it wrote no key for the lock's name";

@@ -59,7 +59,7 @@ export function guessParameterRole({ name, isCalled, members }: FunctionParamete
 }
 
 const NOTHING = "undefined";
-const SOME_TEXT = '"test"';
+export const SOME_TEXT = '"test"';
 const EMPTY_FUNCTIONS = ["() => {}", "async () => {}"];
 const MAX_GUESSES = 24;
 const MAX_GUESSES_WITH_LABEL = 4;

@@ -2,7 +2,13 @@
 import { ACQUIRE_SUCCESS_FIELDS } from "../call.ts";
 import { readSource } from "../imports.ts";
 import { type ModuleExports, projectImporterFor } from "../project.ts";
-import { type ArgumentGuessContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
+import {
+  type ArgumentGuessContext,
+  flattenParameters,
+  guessArguments,
+  guessParameterRole,
+  SOME_TEXT,
+} from "./arguments.ts";
 import { type CandidateLockObject, listCandidateLockObjects, listObjectMembers } from "./owners.ts";
 import { type FunctionParameter, isClass, parameterNamed, readFunctionParameters } from "./parameters.ts";
 
@@ -13,6 +19,8 @@ export interface CallAttemptResult {
   isReleased?: boolean;
   /** True if the call works with a long TTL, but not with the short ones that the tests pass. */
   rejectsShortTtl?: boolean;
+  /** True if the lock stored the filler `SOME_TEXT` as its key's value. That argument is then the owner token. */
+  storesFiller?: boolean;
   /** A value captured from the tried expression through its `$inspect` helper, such as what acquire returned. */
   inspected?: unknown;
 }
@@ -150,11 +158,13 @@ async function* guessStatements(
     for (const call of callsOf(method, usual, { offers: ["work", "ttl"], tokens: ["token"] })) yield [method, call];
   }
   for (const method of others.filter((one) => ACQUIRE.test(one.name) && !callsWork(one))) {
-    for (const call of callsOf(method, ["key", "key ttl"], { offers: ["ttl"], tokens: ["token"] })) {
+    for (const guess of callsOf(method, ["key", "key ttl"], { offers: ["ttl"], tokens: ["token"] })) {
       if (isSettled(method)) break;
-      const { problem, inspected } = await tryCall(
-        [...owner.setup, `lock = ${call}`, "$inspect(lock, work)"].join("; "),
+      const { problem, inspected, storesFiller } = await tryCall(
+        [...owner.setup, `lock = ${guess}`, "$inspect(lock, work)"].join("; "),
       );
+      // With one constant for all owners, a correct lock would fail the ownership check.
+      const call = storesFiller && guess.split(SOME_TEXT).length === 2 ? guess.replace(SOME_TEXT, "token") : guess;
       const acquire = problem === undefined ? call + toGrant(inspected) : call;
       const tokens = [...(/\btoken\b/.test(call) ? ["token"] : []), ...listTokens(inspected)];
       const grantFields = typeof inspected === "object" ? Object.keys(inspected ?? {}) : [];

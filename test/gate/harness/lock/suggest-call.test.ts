@@ -43,6 +43,11 @@ test.each([
     "withLock(redis, name, () => {}, work)",
     "export const withLock = (redis, key, lookUp, fn) => hold(redis, key, 9000, async () => (await lookUp()) ?? fn());",
   ],
+  [
+    "acquire(redis, name, token, ttlMs); release(redis, name, token)",
+    `export const acquire = async (redis, key, userId, ttl) => (await redis.set(key, userId, "PX", ttl, "NX")) === "OK";
+     export const release = async (redis, key, userId) => (await redis.get(key)) === userId && redis.del(key);`,
+  ],
   ["withLock(redis, name, ttlMs, work)", "export const withLock = (redis, key, ttl, fn) => hold(redis, key, ttl, fn);"],
   [
     "withLock(redis, name, ttlSeconds, work)",

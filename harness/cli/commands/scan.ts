@@ -1,0 +1,25 @@
+import { statSync } from "node:fs";
+import { resolve } from "node:path";
+import { formatScan, scanProject } from "../../commands/scan/scan.ts";
+import { flag } from "../../core/config/option.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "scan",
+  note: "It writes nothing into the project, and starts none of your scripts. It loads a lock module only in a guarded process, whose connections go to a Redis stub and whose file writes stay in memory.",
+  positionals: [{ name: "DIR", summary: "The project's folder. Default: this folder" }],
+  options: { all: flag({ group: "Output", summary: "List everything, not only the first three of each kind" }) },
+  examples: [
+    { command: "scan", does: "prints a command for each lock, worker, API test suite and sync client" },
+    { command: "scan . --all", does: "also lists the less likely candidates" },
+  ],
+  async run({ options: { values }, positionals: [named = "."] }, io) {
+    const folder = resolve(io.cwd, named);
+    if (!tryOr(() => statSync(folder).isDirectory(), false))
+      throw invalidOptionsError(`${named} is not a folder. Name your project's folder, or run harness scan in it.`);
+    io.stdout(formatScan(await scanProject(folder), io.cwd, values.all));
+    return 0;
+  },
+});

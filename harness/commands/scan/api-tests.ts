@@ -1,0 +1,56 @@
+// Suggests `harness app --tests` for each package whose tests send HTTP requests.
+import { shellLiteral } from "../../core/config/option.ts";
+import { formatRerunCommand } from "../../core/config/rerun-command.ts";
+import { REDIS_LIBRARIES } from "../../lock/call/imports.ts";
+import { dependsOn } from "../manifest.ts";
+import { findDatabaseSetup } from "./database.ts";
+import { type ImportGraph, JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
+import { findStartCommand, formatAppCommand } from "./start-command.ts";
+
+/** Matches the test clients whose requests `--tests` records. */
+const TEST_CLIENT =
+  /["'](supertest|chai-http)["']|\.inject\(|\bapp\.request\(|\bBASE_URL\b|\bTestClient\(|\.test_client\(/;
+const WRITE_REQUEST = /\.(post|put|patch|delete)\(|["'](POST|PUT|PATCH|DELETE)["']/;
+/** The words by which projects tell their API tests from their unit tests. */
+const SUITES = ["e2e", "integration", "api", "functional"];
+
+export function findApiTests(owner: Package, graph: ImportGraph): Suggestion[] {
+  const isApiTest = ({ name, text, isTest }: SourceFile) => (isTest || /test/i.test(name)) && TEST_CLIENT.test(text);
+  const isHelper = ({ text }: SourceFile) => !/\b(it|test)\(|def test_/.test(text);
+  const files = owner.sources.filter(isApiTest).sort((a, b) => Number(isHelper(a)) - Number(isHelper(b)));
+  const file = files.find(({ text }) => WRITE_REQUEST.test(text)) ?? files[0];
+  if (!file) return [];
+  const database = findDatabaseSetup(owner);
+  const usesRedis = [...REDIS_LIBRARIES, "bullmq", "bull"].some((name) => dependsOn(owner.manifest, name));
+  // Holdfast compares and restores only what is stored in PostgreSQL and Redis.
+  if (!database && !usesRedis) return [];
+  const isNode = JAVASCRIPT.test(file.name);
+  const start = isNode ? findStartCommand(owner, graph) : { owner, line: "START-COMMAND" };
+  const tests = isNode ? findTestCommand(owner, file) : "pytest";
+  return [
+    {
+      title: "API tests",
+      file,
+      owner,
+      command: formatAppCommand(formatRerunCommand("app", { tests, postgres: database?.setup, faults: "none" }), start),
+      notes: [
+        ...(start.line === "START-COMMAND"
+          ? ["Replace START-COMMAND with the command that serves HTTP on $PORT."]
+          : []),
+        ...(WRITE_REQUEST.test(file.text) ? [] : ["No test seems to send a write request, and only those can race."]),
+        ...(database?.notes ?? []),
+      ],
+    },
+  ];
+}
+
+function findTestCommand({ manifest: { scripts } }: Package, file: SourceFile): string {
+  const names = Object.keys(scripts).filter(
+    (name) =>
+      /test|e2e|spec/.test(name) && !/watch|cov|debug|^(pre|post)/.test(name) && !/no test/.test(scripts[name]!),
+  );
+  const suite = SUITES.find((word) => file.name.includes(word) && names.some((name) => name.includes(word)));
+  const name = names.find((one) => (suite ? one.includes(suite) : one === "test")) ?? names[0];
+  if (name === undefined) return `node ${shellLiteral(file.name)}`;
+  return name === "test" ? "npm test" : `npm run ${shellLiteral(name)}`;
+}

@@ -1,0 +1,68 @@
+// Chooses the value of `--postgres` for a package.
+import { join, posix } from "node:path";
+import { shellLiteral } from "../../core/config/option.ts";
+import { readSource } from "../../lock/call/imports.ts";
+import { dependsOn } from "../manifest.ts";
+import type { Package } from "./project.ts";
+
+const CLIENTS = ["pg", "postgres", "pg-promise", "slonik", "pg-boss"];
+const PYTHON_CLIENT = /^(import|from) (psycopg|asyncpg)|postgresql(\+\w+)?:\/\/|backends\.postgresql/m;
+/** Matches a file that may reach the database, directly or through an ORM. */
+const USES_DATABASE =
+  /["'](pg|postgres|pg-\w+|slonik|knex|kysely|(@nestjs\/)?(typeorm|sequelize)|drizzle-orm|@mikro-orm)\b|prisma/i;
+/** Matches the names of migration scripts that do something other than apply the migrations. */
+const NOT_APPLYING = /creat|generat|make|new|down|undo|revert|roll|reset|drop|status|show|list|seed|^(pre|post)/i;
+
+/** The command with which each tool applies its migrations, by the name of its package. */
+const MIGRATORS = {
+  "drizzle-kit": "npx drizzle-kit push --force",
+  knex: "npx knex migrate:latest",
+  "sequelize-cli": "npx sequelize-cli db:migrate",
+  "db-migrate": "npx db-migrate up",
+  "node-pg-migrate": "npx node-pg-migrate up",
+};
+
+/**
+ * Undefined if the program does not use PostgreSQL.
+ * @param loads the files that the program loads, if they are known
+ */
+export function findDatabaseSetup(
+  owner: Package,
+  loads?: ReadonlySet<string>,
+): { setup: string; notes: string[] } | undefined {
+  const { folder, manifest, schemas, sources } = owner;
+  const prisma = schemas.find((name) => /provider\s*=\s*"postgres/.test(readSource(join(folder, name))));
+  const usesPostgres =
+    prisma !== undefined ||
+    CLIENTS.some((name) => dependsOn(manifest, name)) ||
+    sources.some(({ name, text }) => name.endsWith(".py") && PYTHON_CLIENT.test(text));
+  if (!usesPostgres || (loads && ![...loads].some((file) => USES_DATABASE.test(readSource(file))))) return undefined;
+  const setup = prisma === undefined ? findMigration(owner) : formatPrismaCommand(prisma, schemas);
+  if (setup !== undefined) return { setup, notes: [] };
+  return {
+    setup: "empty",
+    notes: ["No schema was found. Unless the program creates its tables, give --postgres an SQL file or a command."],
+  };
+}
+
+function formatPrismaCommand(schema: string, schemas: readonly string[]): string {
+  const hasMigrations = schemas.some((name) => name.endsWith("/migration.sql"));
+  const flag = schema.startsWith("prisma/") ? "" : ` --schema ${shellLiteral(schema)}`;
+  return `npx prisma ${hasMigrations ? "migrate deploy" : "db push"}${flag}`;
+}
+
+function findMigration({ manifest, schemas, sources }: Package): string | undefined {
+  const [script] = Object.keys(manifest.scripts)
+    .filter((name) => /migrat/i.test(name) && !NOT_APPLYING.test(name))
+    .sort((a, b) => a.length - b.length);
+  if (script !== undefined) return `npm run ${shellLiteral(script)}`;
+  const tool = Object.entries(MIGRATORS).find(([name]) => dependsOn(manifest, name))?.[1];
+  if (tool !== undefined) return tool;
+  if (sources.some(({ name }) => name === "manage.py")) return "python manage.py migrate";
+  if (sources.some(({ name, text }) => name.endsWith("env.py") && text.includes("alembic")))
+    return "alembic upgrade head";
+  const files = schemas.filter((name) => name.endsWith(".sql"));
+  const [first] = files;
+  const schema = files.find((name) => /(^|\/)(schema|structure|init|db|database)\.sql$/.test(name));
+  return schema ?? (files.length > 1 && first!.includes("/") ? posix.dirname(first!) : first);
+}

@@ -1,0 +1,68 @@
+// Finds the modules that look like Redis locks, and lets the guarded probe of `explore --lock` find a call that works.
+import { basename } from "node:path";
+import { formatRerunCommand } from "../../core/config/rerun-command.ts";
+import { probeModule } from "../module-probe.ts";
+import { isUnchangedExample } from "../templates/recognize.ts";
+import { isInstalled, JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
+
+/** Matches the ways to take a key in Redis: SET with NX, and the lock libraries. */
+const TAKES_KEY =
+  /["'`]NX["'`]|\bnx\s*[:=]\s*true|\bsetnx\b|["'][^"'\s]*(redlock|redis-?(semaphore|lock|mutex)|warlock|upstash\/lock)[^"'\s/]*["']/i;
+/** Matches the words for a lock, but not "block" or "clock". */
+const LOCK_WORD = /(?<![bBcC])lock|Lock|[mM]utex|(?<![rR]e)[lL]ease/;
+const DECLARED_NAME = /\b(?:function|class|def|async|exports\.|export const)\s*([\w$]+)/g;
+const ADAPTER = /\bdefineLock\(|\bexport\b.*\bcreateLock\b.*\bLockContext\b/;
+
+/** Each probe loads the user's code, so only the likeliest modules get one. */
+const MAX_PROBES = 4;
+/** Two probes run concurrently, so these limits keep a scan under 30 s. */
+const PROBE_LIMITS = { processorS: 10, waitMs: 5_000, totalMs: 12_000 };
+
+export async function findLocks(packages: readonly Package[]): Promise<Suggestion[]> {
+  const candidates = packages
+    .flatMap((owner) => owner.sources.map((file) => ({ owner, file, score: scoreLock(file) })))
+    .filter(({ file, score }) => score > 0 && !isUnchangedExample(file.path))
+    .sort((a, b) => b.score - a.score);
+  const locks = await Promise.all(
+    candidates.map(({ owner, file }, at) => suggestLockTest(owner, file, at < MAX_PROBES)),
+  );
+  return locks.sort((a, b) => Number(b.verified !== undefined) - Number(a.verified !== undefined));
+}
+
+/** 0 if the file is no lock module. A script that only uses a lock must get 0, because a probe would run it. */
+function scoreLock({ name, text, isTest }: SourceFile): number {
+  if (isTest) return 0;
+  if (ADAPTER.test(text)) return 3;
+  if (!TAKES_KEY.test(text) || (JAVASCRIPT.test(name) && !/\bexports?\b/.test(text))) return 0;
+  const declaresLock = [...text.matchAll(DECLARED_NAME)].some(([, declared]) => LOCK_WORD.test(declared!));
+  return 2 * Number(LOCK_WORD.test(basename(name))) + Number(declaresLock);
+}
+
+async function suggestLockTest(owner: Package, file: SourceFile, mayProbe: boolean): Promise<Suggestion> {
+  const explore = (call?: string) => formatRerunCommand("explore", { lock: `./${file.name}`, call });
+  const lock = { title: "A lock", file, owner, command: explore(), notes: [] };
+  if (!JAVASCRIPT.test(file.name)) {
+    const language = { py: "python", rb: "ruby", php: "php" }[file.name.split(".").at(-1)!];
+    const notes = ["That writes a small adapter. Call your lock from it, and run the command that init prints."];
+    return { ...lock, command: `npx harness init ${language}`, notes };
+  }
+  if (ADAPTER.test(file.text)) return lock;
+  const advice = "This command looks for a working --call, or prints a wrapper to complete.";
+  if (!mayProbe || !isInstalled(owner)) return { ...lock, notes: [advice] };
+  const { cannotLoad, description, suggestion } = await probeModule(file.path, {
+    lockOptions: {},
+    isVirtual: true,
+    commandToAdvise: "npx harness explore",
+    limits: PROBE_LIMITS,
+    cwd: owner.folder,
+  });
+  if (suggestion && suggestion.problem === undefined)
+    return {
+      ...lock,
+      command: explore(suggestion.call),
+      verified: "this call acquired and released a key in a Redis stub",
+    };
+  const failure = cannotLoad ?? description?.refusal?.replace(/^--lock: /, "");
+  const tried = suggestion && `Holdfast tried ${suggestion.call}, but ${suggestion.problem}.`;
+  return { ...lock, notes: [failure?.replaceAll(`${owner.folder}/`, "") ?? tried ?? [], advice].flat() };
+}

@@ -1,0 +1,168 @@
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { describe, expect, test } from "vitest";
+import { formatCommand, formatScan, scanProject } from "../../harness/commands/scan/scan.ts";
+import { bin, startHarness } from "../support/run-harness.ts";
+import { IOREDIS, project, usersServer } from "../support/simulations/project.ts";
+
+const manifest = (packages, scripts = {}, more = {}) =>
+  JSON.stringify({ dependencies: Object.fromEntries(packages.map((name) => [name, "*"])), scripts, ...more });
+
+async function listCommands(files) {
+  const cwd = project(files);
+  return (await scanProject(cwd)).groups.flat().map((one) => formatCommand(one, cwd).replace("npx harness ", ""));
+}
+
+const BULLMQ = 'import { Queue, Worker } from "bullmq";';
+const LOCK = `${IOREDIS}
+export async function withLock(name, ttlMs, work) {
+  if (await redis.set(name, crypto.randomUUID(), "PX", ttlMs, "NX")) await work().finally(() => redis.del(name));
+}`;
+
+describe("a worker", () => {
+  test.each([
+    [
+      "constants in other files",
+      {
+        "package.json": manifest(["bullmq"], { start: "node api.js", worker: "node jobs/run.js" }),
+        "names.ts":
+          'export enum Queues { Mail = "mail" }; export const RETRY = { attempts: 5, backoff: 2 * 1000 } as const;',
+        "queue.ts": `${BULLMQ} import { Queues, RETRY } from "./names";
+          export const mail = new Queue(Queues.Mail, { defaultJobOptions: { ...RETRY, removeOnFail: true } });`,
+        "api.js": 'import { mail } from "./queue.ts"; mail.add("welcome", { to: user.email, kind: "new" });',
+        "jobs/run.js": 'import "./mail.ts";',
+        "jobs/mail.ts": `${BULLMQ} import * as names from "../names"; new Worker<Mail>(names.Queues.Mail, send);`,
+      },
+      `app --bullmq mail --job-name welcome --data '{"to":"user{id}@example.com","kind":"new"}' --job-options '{"attempts":5,"backoff":2000}' -- npm run worker`,
+    ],
+    [
+      "factories, and a watcher",
+      {
+        "package.json": manifest(["bullmq"], { dev: "nodemon -r dotenv/config main.js" }),
+        "make.js": `const bullmq = require("bullmq");
+          exports.serve = serve; function serve({ queue }, handler) { return new bullmq.Worker(\`shop-\${queue}\`, handler); }
+          exports.open = (name) => new bullmq.Queue("shop-" + name);`,
+        "main.js": `const { serve, open } = require("./make");
+          serve({ queue: "bills" }, (job) => job.data.orderId); open("bills").add("shop-bills", order);`,
+      },
+      `app --bullmq shop-bills --data '{"orderId":"{id}"}' --job-options '{"attempts":1}' -- node -r dotenv/config main.js`,
+    ],
+    [
+      "NestJS in a workspace",
+      {
+        "apps/api/package.json": manifest(["pg"], {
+          build: "nest build",
+          start: "nest start",
+          "start:prod": "node dist/main",
+        }),
+        "apps/api/src/main.ts": 'import "./pay"; import "pg";',
+        "apps/api/db/schema.sql": "",
+        "apps/api/src/pay.ts": `import { Processor, InjectQueue } from "@nestjs/bullmq";
+          @Processor("pay") export class Pay {
+            constructor(@InjectQueue("pay") private readonly queue: Queue) {}
+            order() { this.queue.add("charge", {}, { attempts: 2 }); }
+          }`,
+      },
+      `(cd apps/api && npm run build && app --bullmq pay --job-name charge --job-options '{"attempts":2}' --postgres db/schema.sql -- npm run start:prod)`,
+    ],
+    [
+      "a computed, circular name",
+      { "w.mjs": `${BULLMQ} const a = b, b = a; new Worker(a, run);` },
+      "app --bullmq QUEUE -- node w.mjs",
+    ],
+    [
+      "Celery",
+      { "shop/tasks.py": 'app = Celery("shop")' },
+      "app --start 'ADD-JOB {id}' -- celery -A shop.tasks worker",
+    ],
+  ])("with %s", async (_, files, command) => {
+    expect(await listCommands(files)).toEqual([command]);
+  });
+});
+
+test.each([
+  [{ scripts: { "db:migrate": "x", "migrate:undo": "x" } }, "'npm run db:migrate'"],
+  [{ file: "prisma/schema.prisma" }, "'npx prisma db push'"],
+  [{ file: "schema.sql" }, "schema.sql"],
+  [{}, "empty"],
+])("API tests with %j get --postgres %s", async ({ scripts, file = "notes.txt" }, setup) => {
+  const commands = await listCommands({
+    "package.json": manifest(["pg"], { start: "node app.js", test: "jest", "test:e2e": "jest e2e", ...scripts }),
+    "app.js": "",
+    "test/e2e/orders.test.js": 'require("supertest"); test("orders", () => request(app).post("/orders"));',
+    [file]: file.endsWith(".prisma") ? 'provider = "postgresql"' : "",
+  });
+  expect(commands).toEqual([`app --tests 'npm run test:e2e' --postgres ${setup} --faults none -- npm start`]);
+});
+
+test("sync code gets a template", async () => {
+  const cwd = project({ "src/doc.ts": 'import * as Y from "yjs";' });
+  expect(formatScan(await scanProject(cwd), cwd)).toMatch(/uses yjs, in src\/doc.ts.*my-replicas.*sync-websocket/s);
+});
+
+test("look-alikes are not listed, and the scan says what it looked for", async () => {
+  const cwd = project({
+    "thread.js": 'import { Worker } from "node:worker_threads"; new Worker("./task.js");',
+    "block-list.js": 'export const blockUser = (id) => redis.set(id, 1, "NX");',
+    "test/lock.test.js": LOCK,
+    "dist/lock.js": LOCK,
+    "broken.ts": `${BULLMQ} new Worker(((`,
+    "package.json": "[",
+  });
+  expect(formatScan(await scanProject(cwd), cwd)).toMatch(/^Nothing to test was found in 4 source files.*BullMQ/s);
+});
+
+test("only the missing variables of .env.example are named", async () => {
+  const cwd = project({
+    "w.mjs": `${BULLMQ} new Worker("q", run);`,
+    ".env.example": "REDIS_URL=\nHOME=\nSHOP_REGION=eu\nSHOP_KEY=FAKE-value",
+    ".env": "SHOP_REGION=us",
+  });
+  const text = formatScan(await scanProject(cwd), cwd);
+  expect(text).toContain("not set: SHOP_KEY.");
+  expect(text).not.toContain("FAKE");
+});
+
+test("a scan writes nothing, runs no script and reaches no server", async () => {
+  const server = await usersServer();
+  const cwd = project({
+    "package.json": manifest(["ioredis"], { start: "touch started", build: "touch built" }),
+    "lock.mjs": `import { writeFileSync } from "node:fs"; writeFileSync("loaded", "");
+      ${LOCK.replace("process.env.REDIS_URL", String(server.port))}`,
+    "region-lock.mjs": `console.error("Set SHOP_REGION."); process.exit(1); ${LOCK}`,
+  });
+  const before = readdirSync(cwd);
+  const { stdout, exitCode } = await startHarness(["scan"], cwd);
+  expect(stdout).toMatch(/in lock\.mjs\n.*--call 'withLock\(name, ttlMs, work\)'\n {2}Verified/);
+  expect(stdout).toMatch(/in region-lock\.mjs\n.*\n {2}Not verified.*Set SHOP_REGION\./s);
+  expect([exitCode, readdirSync(cwd), server.connections]).toEqual([0, before, 0]);
+});
+
+test("scan rejects a folder that does not exist", async () => {
+  expect(await startHarness(["scan", "nowhere"], project({}))).toMatchObject({
+    exitCode: 64,
+    stderr: expect.stringContaining("nowhere is not a folder"),
+  });
+});
+
+test("init leads with the project's lock, whose command fails", async () => {
+  const cwd = project({ "src/redis-lock.mjs": LOCK });
+  const { stdout } = await startHarness(["init"], cwd);
+  expect(stdout).toMatch(/^A lock, in src\/redis-lock\.mjs.*wrote {2}my-lock\.ts/s);
+  const command = stdout.split("\n").at(-1).replace("npx harness", `node ${bin}`);
+  const run = await execa("sh", ["-c", `${command} --schedules 5 --seed 1 --threads 1`], { cwd, reject: false });
+  expect([run.exitCode, run.stdout.includes("an example")]).toEqual([1, false]);
+  expect((await startHarness(["scan"], cwd)).stdout).not.toContain("my-");
+});
+
+test("a run says that it tested an example, until the example is edited", async () => {
+  const cwd = project({});
+  await startHarness(["init"], cwd);
+  const run = async () =>
+    (await startHarness(["converge", "--crdt", "./my-crdt.ts", "--schedules", "20", "--threads", "1"], cwd)).stdout;
+  expect(await run()).toContain("tested an example from harness init (my-crdt.ts)");
+  const file = join(cwd, "my-crdt.ts");
+  writeFileSync(file, readFileSync(file, "utf8").replaceAll("stock", "likes"));
+  expect(await run()).not.toContain("an example");
+});
