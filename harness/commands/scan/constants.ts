@@ -19,15 +19,22 @@ interface ParsedFile {
 
 /** A function of the project, as a value. */
 class ProjectFunction {
-  constructor(
-    readonly node: SyntaxNode,
-    readonly scope: Scope,
-  ) {}
+  readonly node: SyntaxNode;
+  readonly scope: Scope;
+
+  constructor(node: SyntaxNode, scope: Scope) {
+    this.node = node;
+    this.scope = scope;
+  }
 }
 
 /** All exports of a project file, as a value. */
 class ProjectModule {
-  constructor(readonly scope: Scope) {}
+  readonly scope: Scope;
+
+  constructor(scope: Scope) {
+    this.scope = scope;
+  }
 }
 
 /** Limits how many definitions and calls are followed for one value, because definitions may be circular. */
