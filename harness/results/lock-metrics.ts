@@ -6,7 +6,15 @@ import { capitalizeFirstWord } from "./causes.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
 
 /** The measurement phases of a lock run. Reports group the metrics by phase, in this order. */
-export const MEASUREMENT_PHASES = ["rounds", "latency", "pause", "saturation", "best case", "virtual time"] as const;
+export const MEASUREMENT_PHASES = [
+  "rounds",
+  "latency",
+  "pause",
+  "saturation",
+  "best case",
+  "long use",
+  "virtual time",
+] as const;
 export type MeasurementPhase = (typeof MEASUREMENT_PHASES)[number];
 
 /** All measurements of one lock or no-lock baseline: its job rounds, benchmarks and command counts. */
@@ -105,7 +113,15 @@ export interface BestCaseMetric extends Metric<number> {
   threshold: number;
 }
 
+/** A cost that shows only when one instance of a lock stays in use. */
+interface LongUseMetric extends Metric<number> {
+  kind: "long use";
+  unit: "ms" | "times";
+  threshold: number;
+}
+
 export type LockMetric =
+  | LongUseMetric
   | BestCaseMetric
   | CpuMetric
   | CountMetric
@@ -213,6 +229,16 @@ const bestCaseOf = (percentile: "p50" | "p99", threshold: number): BestCaseMetri
   isOptional: true,
   read: ({ latency }) => latency?.bestCase?.[`${percentile}Ms`],
 });
+
+/**
+ * The factor by which a call's cost grew from the first checkpoints to the last. Undefined if there are too few. It is the
+ * smallest factor that two checkpoints at each end agree on, so that one disturbed checkpoint cannot raise it.
+ */
+export function estimateCostGrowth(costs: readonly number[]): number | undefined {
+  // A cost that grows fast uses up the time after few checkpoints, and must not escape that way.
+  const atEachEnd = Math.min(2, Math.floor(costs.length / 2));
+  return atEachEnd === 0 ? undefined : Math.min(...costs.slice(-atEachEnd)) / Math.max(...costs.slice(0, atEachEnd));
+}
 
 export const lockMetrics = {
   duplicates: {
@@ -361,6 +387,26 @@ export const lockMetrics = {
   // A busy machine has colder caches, which slows a lock library's code more than it slows a PING. These thresholds allow for that.
   bestCaseMedian: bestCaseOf("p50", 0.3),
   bestCaseTail: bestCaseOf("p99", 1.5),
+  growth: {
+    kind: "long use",
+    name: "growth",
+    label: "Growth of a call's cost",
+    unit: "times",
+    phase: "long use",
+    threshold: 0.5,
+    isOptional: true,
+    read: ({ latency }) => estimateCostGrowth(latency?.longUse?.costs ?? []),
+  },
+  stall: {
+    kind: "long use",
+    name: "stall",
+    label: "Recurring event loop stall",
+    unit: "ms",
+    phase: "long use",
+    threshold: 2,
+    isOptional: true,
+    read: ({ latency }) => latency?.longUse?.stallMs,
+  },
   busyKeyWait: {
     kind: "exact",
     name: "busyKeyWait",

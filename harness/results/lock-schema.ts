@@ -416,6 +416,15 @@ const bestCaseCostSchema = z.object({
   referenceMs: z.number(),
 });
 
+/** What one instance of a lock costs when it stays in use. */
+const longUseSchema = z.object({
+  /** The processor time for which recurring work blocks the event loop. Absent for a very slow lock, and outside Linux. */
+  stallMs: z.number().optional(),
+  callsPerCheckpoint: z.int(),
+  /** The processor time of an acquire and release at each checkpoint, as a multiple of that of two PINGs. */
+  costs: z.array(z.number()),
+});
+
 /** The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs. */
 export const latencyBenchmarkSchema = timedCallsSchema.extend({
   arm: z.string(),
@@ -463,6 +472,8 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
   /** Absent before 0.9, and on the user's own servers without `--allow-saturation`. */
   bestCase: bestCaseCostSchema.optional(),
+  /** Only for a user's JavaScript lock in a run of full length, and absent before 0.10. */
+  longUse: longUseSchema.optional(),
   /** How much machine stalls affected the latency benchmark. Absent before 0.7. */
   stalls: z
     .object({
@@ -592,6 +603,7 @@ export type JobHandlerKind = z.infer<typeof handlerSchema>;
 export type DuplicateExample = z.infer<typeof duplicateExampleSchema>;
 export type LockCosts = z.infer<typeof lockCostsSchema>;
 export type BestCaseCost = z.infer<typeof bestCaseCostSchema>;
+export type LongUse = z.infer<typeof longUseSchema>;
 export type BenchmarkAudit = z.infer<typeof benchmarkAuditSchema>;
 export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;
 export type PeakThroughput = z.infer<typeof peakThroughputSchema>;

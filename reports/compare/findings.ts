@@ -8,6 +8,8 @@ import type { SimulationResult } from "../../harness/results/simulation-schema.t
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { coversFinding, describeFindingKey } from "../../harness/verdict/finding-key.ts";
 import { listDefects } from "../defects/list.ts";
+import { textOfFinding } from "../evidence/describe.ts";
+import { joinWithAnd } from "../format.ts";
 
 export const NOT_TESTED = "not tested there";
 
@@ -69,6 +71,17 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
   return [...rows.values()].map((same) => same[0]!);
 }
 
+/** A lock finding's title, with the faults that it needs. */
+function describeLockFinding(found: IdentifiedFinding): string {
+  const [check = "", kind = ""] = (found.cause ?? found.kind ?? "").split(": ");
+  const title = textOfFinding({ check, class: kind })?.title;
+  if (title === undefined) return describeFindingKey(found);
+  const { faults } = found;
+  return faults === undefined
+    ? title
+    : `${title} (${faults.length === 0 ? "without a fault" : `with ${joinWithAnd(faults)}`})`;
+}
+
 /** Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted. */
 export function compareFailureCauses(base: RunResult, head: RunResult): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
@@ -76,7 +89,7 @@ export function compareFailureCauses(base: RunResult, head: RunResult): Correctn
   const explains = (old: IdentifiedFinding, found: IdentifiedFinding): boolean =>
     (sole || old.subject === found.subject) && coversFinding(old, found);
   const ofBase = toKnownFindingEntries(before.found);
-  const name = (found: IdentifiedFinding) => ({ group: found.subject, what: describeFindingKey(found) });
+  const name = (found: IdentifiedFinding) => ({ group: found.subject, what: describeLockFinding(found) });
   const news = toKnownFindingEntries(
     after.found.filter((found) => !ofBase.some((old) => explains(old, found)) && !isAcceptedInBoth(found, base, head)),
   );

@@ -15,6 +15,7 @@ import {
   ranOnSameMachineType,
   THRESHOLD_WIDENING_FACTORS,
 } from "./lock-rules.ts";
+import { compareLongUse } from "./long-use.ts";
 import { findCounterpartInHeadRun, pairBaseAndHeadLocks } from "./losses.ts";
 import { compareTimingsByOlderRules, judgeByFactor } from "./older-rules.ts";
 import { hasSameFaultsAndServers } from "./seeds.ts";
@@ -60,7 +61,7 @@ function compareTimings(sides: BaseAndHeadMeasurements, options: CompareOptions)
   const raw = compareRawTimings(sides, thresholds, ({ noise }) =>
     isAlike && !noise ? 1 : THRESHOLD_WIDENING_FACTORS.disturbed,
   );
-  return [...bestCases, ...raw];
+  return [...bestCases, ...compareLongUse(sides, thresholds), ...raw];
 }
 
 /** Keeps an unclear raw metric out of the verdict, unless the user asked for that metric with `--threshold` or `--strict`. */

@@ -1,7 +1,7 @@
 // The table of a comparison, and the single screen that a passing comparison prints.
 import type { ComparedMetric, CompareResult, CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import type { ReportBlock, TableCell, TerminalSummary, TextTone } from "../document.ts";
-import { escapeAndTruncate, formatChange } from "../format.ts";
+import { escapeAndTruncate, formatChange, formatNumber } from "../format.ts";
 import {
   byLargestChangeFirst,
   describeDetectableSlowdowns,
@@ -58,15 +58,21 @@ export function summariseComparison(result: CompareResult): TerminalSummary {
 /** Base, head, change and verdict for each failure and metric, the worst first. */
 export function comparisonChangeTable(result: CompareResult, maxRows?: number): ReportBlock[] {
   const failures = result.correctness.toSorted((a, b) => Number(b.fails) - Number(a.fails));
+  const deciding = failures.filter(({ fails, blocks }) => fails || blocks);
   const metrics = result.metrics
     .filter(({ gated, looksWorse, metric }) => gated || looksWorse || metric === "schedules")
     .toSorted((a, b) => rank(a) - rank(b) || (rank(a) < 0 ? byLargestChangeFirst(a, b) : 0))
     .filter((metric, index) => rank(metric) < 0 || index < MAX_ROWS);
   const names = shortMetricNames(metrics);
-  const rows = [...failures.map(failureRow), ...metrics.map((metric, index) => metricRow(metric, names[index]))].slice(
-    0,
-    maxRows,
-  );
+  const worse = metrics.filter((metric) => metric.verdict === "regressed" || metric.looksWorse);
+  // What decides the verdict comes first. A failure that both runs have is no news, so it follows the regressions.
+  const entries = [
+    ...deciding,
+    ...worse,
+    ...failures.filter((failure) => !deciding.includes(failure)),
+    ...metrics.slice(worse.length),
+  ].slice(0, maxRows);
+  const rows = entries.map((one) => ("metric" in one ? metricRow(one, names[metrics.indexOf(one)]) : failureRow(one)));
   const isAdjusted = metrics.some(({ judgedBy }) => judgedBy === "reference");
   const change = isAdjusted
     ? "Change (adjusted)"
@@ -76,7 +82,7 @@ export function comparisonChangeTable(result: CompareResult, maxRows?: number): 
   if (rows.length === 0) return [];
   return [
     { table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } },
-    ...explainRatios(metrics.filter((_, index) => failures.length + index < rows.length)),
+    ...explainRatios(metrics.filter((metric) => entries.includes(metric))),
   ];
 }
 
@@ -110,6 +116,15 @@ function failureRow({ change, group, what, base, head, fails, blocks }: Correctn
 
 const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
 
+/** A larger change is not called "Same", even if its threshold allows it. */
+const SAME_WITHIN = 0.1;
+
+function describeVerdict({ looksWorse, verdict, effect, better, threshold }: ComparedMetric): string {
+  if (looksWorse) return "Looks worse";
+  if (verdict !== "unchanged" || effect === null || Math.abs(effect) <= SAME_WITHIN) return METRIC_WORDS[verdict];
+  return effect > 0 === (better === "lower") ? `Within ${formatNumber(100 * threshold, 0)}%` : "Not worse";
+}
+
 function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
   const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
   const isTested = gated || looksWorse;
@@ -123,7 +138,7 @@ function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
     escapeAndTruncate(name, 80),
     ...values,
     change,
-    { text: looksWorse ? "Looks worse" : METRIC_WORDS[verdict], tone: metricTones[verdict] },
+    { text: describeVerdict(metric), tone: metricTones[verdict] },
   ];
 }
 

@@ -68,7 +68,8 @@ function listExcludedSlowdowns({ metrics }: CompareResult): string[] {
 
 /** Describes a comparison's worst regression, and the costs that explain it, such as extra round trips or CPU time. */
 function describeRegression(regressed: readonly ComparedMetric[]): string {
-  const isCause = ({ rule, metric }: ComparedMetric): boolean => rule === "exact" || metric === "cpu";
+  const isCause = ({ rule, metric }: ComparedMetric): boolean =>
+    rule === "exact" || /^(cpu|growth|stall)$/.test(metric);
   const causes = joinWithAnd(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
   const [worst] = regressed.filter((one) => !isCause(one)).sort(byLargestChangeFirst);
   if (causes === "") return inBrief(regressed);
@@ -305,12 +306,19 @@ function inBrief(metrics: readonly ComparedMetric[]): string {
   const owners = new Set(ordered.map(({ name }) => ownerOf(name)));
   const [owner = ""] = owners;
   const sole = owners.size === 1 && owner !== "";
-  const list = ordered.map(({ name, effect, rule, base, head }) => {
+  const list = ordered.map((metric) => {
+    const { name, effect, rule, base, head } = metric;
     const shown = escapeAndTruncate(sole ? name.slice(owner.length + 2) : name, 80);
     if (rule === "count") return `${shown} ${formatNumber(base)} → ${formatNumber(head)}`;
-    return effect === null ? shown : `${shown} ${formatChange(effect)}`;
+    return effect === null ? shown : `${shown} ${formatChange(effect)}${describeAdjustment(metric)}`;
   });
   return `${sole ? `${escapeAndTruncate(owner, 80)}, ` : ""}${joinWithAnd(shorten(list))}`;
+}
+
+/** Says what a change is relative to, if the base and head values alone would suggest another change. */
+export function describeAdjustment({ divisors, unit, rule }: ComparedMetric): string {
+  if (!divisors || rule === "count" || Math.abs(Math.log(divisors.head / divisors.base)) < Math.log(1.1)) return "";
+  return unit === "ms" ? " relative to PINGs" : " relative to no lock";
 }
 
 /** The names of the metrics, without the lock or data type if all share it: "acquire P50". */

@@ -29,6 +29,8 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       return "At saturation, with empty jobs and no faults";
     case "best case":
       return "One acquire and release at its fastest, without jitter";
+    case "long use":
+      return "One instance of the lock in long use, in processor time";
     case "virtual time":
       return "In virtual time, the same on any machine";
   }

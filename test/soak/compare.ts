@@ -13,7 +13,8 @@ import { describeThroughputChange, summariseThroughput } from "../../reports/sum
 import { compareMeta } from "../fixtures/results/compare-result.ts";
 import { type PlannedRun, readRuns, type StoredRun, storeRun } from "./compare-runs.ts";
 
-const CHANGES = "round-trip sleep tail throughput retry spin-tail script-tail timer-leak compute throws".split(" ");
+const CHANGES =
+  "round-trip sleep tail throughput retry spin-tail script-tail timer-leak compute throws growth stall".split(" ");
 const TWO_OF_EACH = Object.fromEntries(CHANGES.map((change) => [change, 2]));
 /** The number of runs for each machine state and change. Two changed runs and five unchanged ones give ten pairs. */
 const RUNS = { idle: { none: 5, ...TWO_OF_EACH }, busy: { none: 5, ...TWO_OF_EACH }, "one-core": { none: 5 } };
@@ -98,7 +99,7 @@ function judge(base: LoadedRun, head: LoadedRun): CompareResult {
 }
 
 function describeRun(run: LoadedRun): string {
-  const { acquire, stalls, cpu, bestCase } = run.result.latency?.[0] ?? {};
+  const { acquire, stalls, cpu, bestCase, longUse } = run.result.latency?.[0] ?? {};
   const slices = run.result.fullLoad?.at(-1)?.slices;
   return [
     `${nameOf(run)}: exit ${run.exitCode}`,
@@ -106,6 +107,7 @@ function describeRun(run: LoadedRun): string {
     `acquire ${formatMs(acquire?.p50Ms)} / ${formatMs(acquire?.p99Ms)}`,
     `${formatPercent(stalls?.disturbedShare)} disturbed`,
     `best case ${formatMs(bestCase?.p50Ms)} / ${formatMs(bestCase?.p99Ms)} against ${formatMs(bestCase?.referenceMs)}`,
+    `stall ${formatMs(longUse?.stallMs)}, costs ${longUse?.costs.map((cost) => cost.toFixed(1)).join(" ")}`,
     `CPU ${formatMs(cpu?.cycleMs)} against ${formatMs(cpu?.referenceMs)}`,
     `throughput ${slices && describeThroughputChange(summariseThroughput(slices))}`,
   ].join(", ");

@@ -9,6 +9,7 @@ import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { detectLockLanguage } from "../bridge/languages.ts";
+import { hasFixedLockKey } from "../call/call.ts";
 import {
   listArmRounds,
   loadQueueProducer,
@@ -21,6 +22,7 @@ import { readKeyspace, startKeyspaceAudit } from "./audit.ts";
 import { BEST_CASE_LIMIT_MS } from "./best-case.ts";
 import { watchWorkerCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
+import { LONG_USE_LIMIT_MS } from "./long-use.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
 
@@ -67,7 +69,7 @@ export async function runBenchmarks(
   for (const step of planSteps(plan)) {
     if (!names.includes(step.name) || signal.aborted) continue;
     await runStep(step, options, results);
-    if (step.name === "latency" && mayRunFlatOut) await addBestCase(step.armRound, options, results);
+    if (step.name === "latency" && mayRunFlatOut) await addSingleWorkerCosts(step.armRound, options, results);
   }
   const baseline = plan.arms.findLast(({ role }) => role === "control");
   const withoutLock = mean(results.fullLoad.flatMap(({ slices }) => slices?.withoutLock ?? []));
@@ -110,30 +112,40 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   }
 }
 
-/**
- * Adds the best-case cost to a lock's latency benchmark, if that succeeded. A crash here only gives a warning, because loading the
- * lock's module repeatedly may have caused it.
- */
-async function addBestCase(
+/** Adds the best-case cost and the costs of long use to a lock's latency benchmark, if that succeeded. */
+async function addSingleWorkerCosts(
   armRound: PlannedArmRound,
   options: BenchmarkOptions,
   results: BenchmarkResults,
 ): Promise<void> {
-  const { signal, startedAtMonotonicNs } = options;
-  const latency = results.latency.find(({ arm }) => arm === armRound.arm.name);
-  if (!latency?.acquire.count || latency.lastingFailure || signal.aborted) return;
-  // Use a new process, because V8 optimizes a reused one differently, depending on what it ran before.
-  const setup = { ...bypassProxy(options), startProcess: startWorkerProcess };
-  const worker = startWorkersForRound(withOneWorker(armRound), setup, "benchmark");
-  try {
-    await unlessAborted(signal, worker.load());
-    await unlessAborted(signal, worker.connect(nullJournal(BigInt(startedAtMonotonicNs))));
-    latency.bestCase = await awaitWorkers(worker, worker.measureBestCase(), 2 * BEST_CASE_LIMIT_MS, signal);
-  } catch (error) {
-    if (!signal.aborted) results.warnings.push(`The best case of ${latency.arm} was not measured: ${messageOf(error)}`);
-  } finally {
-    worker.kill();
+  const { plan, signal, startedAtMonotonicNs } = options;
+  const { name: arm, lock } = armRound.arm;
+  const latency = results.latency.find((one) => one.arm === arm);
+  if (!latency?.acquire.count || latency.lastingFailure) return;
+
+  /** A crash here only gives a warning, because the measurement may have caused it, as by loading the lock's module repeatedly. */
+  async function measure<Cost>(what: string, limitMs: number, start: (worker: RoundWorkers) => Promise<Cost>) {
+    if (signal.aborted) return undefined;
+    // Use a new process, because V8 optimizes a reused one differently, depending on what it ran before.
+    const setup = { ...bypassProxy(options), startProcess: startWorkerProcess };
+    const worker = startWorkersForRound(withOneWorker(armRound), setup, "benchmark");
+    try {
+      await unlessAborted(signal, worker.load());
+      await unlessAborted(signal, worker.connect(nullJournal(BigInt(startedAtMonotonicNs))));
+      return await awaitWorkers(worker, start(worker), limitMs, signal);
+    } catch (error) {
+      if (!signal.aborted) results.warnings.push(`The ${what} of ${arm} was not measured: ${messageOf(error)}`);
+      return undefined;
+    } finally {
+      worker.kill();
+    }
   }
+
+  latency.bestCase = await measure("best case", 2 * BEST_CASE_LIMIT_MS, (worker) => worker.measureBestCase());
+  // Long use cannot be shortened for a short run. It needs the lock's own process, and many keys at a time.
+  const isOwnCode = !isBridged(lock) && !isBuiltInWorkload(lock);
+  if (isOwnCode && benchmarkDurationFactor(plan) === 1 && !hasFixedLockKey(lock.options ?? {}))
+    latency.longUse = await measure("cost in long use", LONG_USE_LIMIT_MS, (worker) => worker.measureLongUse());
 }
 
 const withOneWorker = (armRound: PlannedArmRound): PlannedArmRound => ({

@@ -125,21 +125,34 @@ export async function timeSingleCycleMs(worker: BenchmarkCaller, name: string): 
   return failure === undefined ? (acquireNs + releaseNs) / 1e6 : Number.POSITIVE_INFINITY;
 }
 
-function readOwnCpuNs(): number {
+export function readOwnCpuNs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) * 1_000;
 }
 
-/** Opens a reader for the total CPU time of this process and of `pids`. The latter count only where Linux's `schedstat` is available. */
-function openCpuClock(pids: readonly number[]): { readNs(): number; close(): void } {
-  const files = pids.flatMap((pid) => tryOr(() => [openSync(`/proc/${pid}/schedstat`, "r")], []));
+interface CpuClock {
+  readNs(): number;
+  close(): void;
+}
+
+/** Opens a reader for the CPU time of a process's main thread. Undefined where Linux's `schedstat` is not available. */
+export function openThreadCpuClock(pid: number | "self" = "self"): CpuClock | undefined {
+  const file = tryOr(() => openSync(`/proc/${pid}/schedstat`, "r"), undefined);
+  if (file === undefined) return undefined;
   const buffer = Buffer.alloc(24);
-  const readFileNs = (file: number): number =>
-    Number.parseInt(buffer.toString("latin1", 0, readSync(file, buffer, 0, buffer.length, 0)), 10);
   return {
-    readNs: () => readOwnCpuNs() + sum(files, readFileNs),
+    readNs: () => Number.parseInt(buffer.toString("latin1", 0, readSync(file, buffer, 0, buffer.length, 0)), 10),
+    close: () => closeSync(file),
+  };
+}
+
+/** Opens a reader for the total CPU time of this process and of the main threads of `pids`, as far as they can be read. */
+function openCpuClock(pids: readonly number[]): CpuClock {
+  const clocks = pids.flatMap((pid) => openThreadCpuClock(pid) ?? []);
+  return {
+    readNs: () => readOwnCpuNs() + sum(clocks, (clock) => clock.readNs()),
     close() {
-      for (const file of files) closeSync(file);
+      for (const clock of clocks) clock.close();
     },
   };
 }

@@ -13,7 +13,7 @@ import { awaitWithTimeout, createFailureChannel } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
-import type { BestCaseCost } from "../../results/lock-schema.ts";
+import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
 import { sumFields } from "../../statistics/sums.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
@@ -49,6 +49,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** The worker's methods for the latency and throughput benchmarks. Absent in virtual time. */
   timePings?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   measureBestCase?(): Promise<BestCaseCost>;
+  measureLongUse?(): Promise<LongUse>;
   countLeaks?(): Promise<ResourceLeakCounts>;
   timeCalls?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   timeJobs?(schedule: TimeSliceSchedule): Promise<TimedJobs>;
@@ -156,6 +157,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     timePings: (schedule) => channel.call("timePings", schedule),
     measureBestCase: () => channel.call("measureBestCase"),
+    measureLongUse: () => channel.call("measureLongUse"),
     countLeaks: () => channel.call("countLeaks"),
     timeCalls: (schedule) => channel.call("timeCalls", schedule),
     timeJobs: (schedule) => channel.call("timeJobs", schedule),
@@ -356,6 +358,8 @@ export interface RoundWorkers {
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   /** Measures the lock's best-case cost on the first worker. */
   measureBestCase(): Promise<BestCaseCost | undefined>;
+  /** Measures what the lock costs in long use, on the first worker. */
+  measureLongUse(): Promise<LongUse | undefined>;
   /** Counts the timers, listeners and connections that the first worker's lock leaks. */
   countLeaks(): Promise<ResourceLeakCounts>;
   /** Runs a phase of the latency benchmark on all workers. */
@@ -517,6 +521,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     },
     timePings: async (schedule) => (await processOf(1).timePings?.(schedule)) ?? [],
     measureBestCase: async () => await processOf(1).measureBestCase?.(),
+    measureLongUse: async () => await processOf(1).measureLongUse?.(),
     countLeaks: async () => await processOf(1).countLeaks?.(),
     async timeCalls(schedule) {
       return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();

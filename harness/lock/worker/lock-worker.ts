@@ -28,10 +28,11 @@ import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
-import type { BestCaseCost } from "../../results/lock-schema.ts";
+import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
 import { measureBestCase } from "../benchmark/best-case.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
+import { measureLongUse } from "../benchmark/long-use.ts";
 import {
   type BenchmarkCaller,
   countWorkerLeaks,
@@ -217,6 +218,11 @@ export class LockWorker {
     // A module may refuse to load twice, for example because it registers a metric with a package.
     const createCopy = (): Promise<Lock | undefined> => createFreshLock(assignment, this.clock).catch(() => undefined);
     return measureBestCase(worker, connectAsReference(assignment), createCopy);
+  }
+
+  measureLongUse(): Promise<LongUse> {
+    const worker = this.connectedWorker();
+    return measureLongUse(worker, connectAsReference(worker.assignment));
   }
 
   countLeaks(): Promise<ResourceLeakCounts> {
