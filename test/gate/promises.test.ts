@@ -1,14 +1,11 @@
 // Runs each example in the README's table of use cases, with the command that the table shows.
-import { cpSync, readdirSync, readFileSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
+import { findFix, rows } from "../support/readme-rows.ts";
 import { bin } from "../support/run-harness.ts";
 import { project } from "../support/simulations/project.ts";
-
-const rows = [
-  ...readFileSync("README.md", "utf8").matchAll(/^\| \[(.+?)\]\(.+?\| `(.+?)`(?:.*\((examples\/.+?)\))?/gm),
-].map(([, subject, command, folder]) => ({ subject, command, folder }));
 
 /** For each row, the property that its broken program violates, and any options that shorten its search. They change no fault or guarantee. */
 const RUNS = {
@@ -23,8 +20,8 @@ const RUNS = {
 
 /** The fixed program is run with the same command, with only the file name changed. */
 function readCommands({ command, folder }) {
-  const fix = readdirSync(folder).find((name) => name.includes(".fixed."));
-  return { broken: command, fixed: command.replace(fix.replace(".fixed", ""), fix) };
+  const { broken, fixed } = findFix(folder);
+  return { broken: command, fixed: command.replace(broken, fixed) };
 }
 
 async function run(folder, command, options = "") {

@@ -67,6 +67,15 @@ describe("a worker", () => {
       `(cd apps/api && npm run build && app --bullmq pay --job-name charge --job-options '{"attempts":2}' --postgres db/schema.sql -- npm run start:prod)`,
     ],
     [
+      "classes that the project exports again",
+      {
+        "queues.mjs": 'export { Worker } from "bullmq";',
+        "w.mjs":
+          'import { Worker } from "./queues.mjs"; new Worker("q", (job) => { const d = job.data; send(d.to); });',
+      },
+      `app --bullmq q --data '{"to":"user{id}@example.com"}' -- node w.mjs`,
+    ],
+    [
       "a computed, circular name",
       { "w.mjs": `${BULLMQ} const a = b, b = a; new Worker(a, run);` },
       "app --bullmq QUEUE -- node w.mjs",
@@ -84,7 +93,7 @@ describe("a worker", () => {
 test.each([
   [{ scripts: { "db:migrate": "x", "migrate:undo": "x" } }, "'npm run db:migrate'"],
   [{ file: "prisma/schema.prisma" }, "'npx prisma db push'"],
-  [{ file: "schema.sql" }, "schema.sql"],
+  [{ file: "schema.sql", scripts: { migrate: "db-migrate create next" } }, "schema.sql"],
   [{}, "empty"],
 ])("API tests with %j get --postgres %s", async ({ scripts, file = "notes.txt" }, setup) => {
   const commands = await listCommands({

@@ -9,21 +9,22 @@ import { findStartCommand, formatAppCommand } from "./start-command.ts";
 
 /** Matches the test clients whose requests `--tests` records. */
 const TEST_CLIENT =
-  /["'](supertest|chai-http)["']|\.inject\(|\bapp\.request\(|\bBASE_URL\b|\bTestClient\(|\.test_client\(/;
+  /["'](supertest|chai-http)["']|\.inject\(|\bapp\.request\(|BASE_URL\b|\bTestClient\(|\.test_client\(/;
 const WRITE_REQUEST = /\.(post|put|patch|delete)\(|["'](POST|PUT|PATCH|DELETE)["']/;
 /** The words by which projects tell their API tests from their unit tests. */
 const SUITES = ["e2e", "integration", "api", "functional"];
 
-export function findApiTests(owner: Package, graph: ImportGraph): Suggestion[] {
+export function findApiTests(owner: Package, packages: readonly Package[], graph: ImportGraph): Suggestion[] {
   const isApiTest = ({ name, text, isTest }: SourceFile) => (isTest || /test/i.test(name)) && TEST_CLIENT.test(text);
   const isHelper = ({ text }: SourceFile) => !/\b(it|test)\(|def test_/.test(text);
   const files = owner.sources.filter(isApiTest).sort((a, b) => Number(isHelper(a)) - Number(isHelper(b)));
   const file = files.find(({ text }) => WRITE_REQUEST.test(text)) ?? files[0];
   if (!file) return [];
   const database = findDatabaseSetup(owner);
-  const usesRedis = [...REDIS_LIBRARIES, "bullmq", "bull"].some((name) => dependsOn(owner.manifest, name));
+  // A package that has nothing but tests serves the project's other packages.
+  const services = owner.sources.every(({ isTest }) => isTest) ? packages : [owner];
   // Holdfast compares and restores only what is stored in PostgreSQL and Redis.
-  if (!database && !usesRedis) return [];
+  if (!services.some((one) => usesRedis(one) || findDatabaseSetup(one))) return [];
   const isNode = JAVASCRIPT.test(file.name);
   const start = isNode ? findStartCommand(owner, graph) : { owner, line: "START-COMMAND" };
   const tests = isNode ? findTestCommand(owner, file) : "pytest";
@@ -43,6 +44,9 @@ export function findApiTests(owner: Package, graph: ImportGraph): Suggestion[] {
     },
   ];
 }
+
+const usesRedis = ({ manifest }: Package): boolean =>
+  [...REDIS_LIBRARIES, "bullmq", "bull"].some((name) => dependsOn(manifest, name));
 
 function findTestCommand({ manifest: { scripts } }: Package, file: SourceFile): string {
   const names = Object.keys(scripts).filter(

@@ -1,6 +1,8 @@
 // Reads from the source which BullMQ queues a project's workers serve, and how its producers add jobs to them.
+
+import { readSource } from "../../lock/call/imports.ts";
 import { Constants, type QueueValue, type Scope } from "./constants.ts";
-import { JAVASCRIPT, type Package, type SourceFile } from "./project.ts";
+import { JAVASCRIPT, listImportedFiles, type Package, type SourceFile } from "./project.ts";
 import { isFunction, nameOf, type SyntaxNode } from "./syntax.ts";
 
 export interface BullmqWorker {
@@ -55,7 +57,15 @@ export function findBullmqWorkers(packages: readonly Package[]): BullmqWorker[] 
       );
   }
 
-  const users = sources.filter(({ text }) => /["'](@nestjs\/)?bullmq["']/.test(text));
+  const importsBullmq = (text: string): boolean => /["'](@nestjs\/)?bullmq["']/.test(text);
+  // A project may export BullMQ's classes again from a file of its own.
+  const users = sources.filter(
+    ({ path, text }) =>
+      importsBullmq(text) ||
+      (/\bnew (Worker|Queue)\b/.test(text) &&
+        !text.includes("worker_threads") &&
+        listImportedFiles(path).map(readSource).some(importsBullmq)),
+  );
   const workers = [...listCalls(users, "Worker"), ...listCalls(users, "Processor")];
   if (workers.length === 0) return [];
   const producers = listCalls(

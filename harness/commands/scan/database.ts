@@ -1,5 +1,5 @@
 // Chooses the value of `--postgres` for a package.
-import { join, posix } from "node:path";
+import { basename, join, posix } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
@@ -10,7 +10,7 @@ const PYTHON_CLIENT = /^(import|from) (psycopg|asyncpg)|postgresql(\+\w+)?:\/\/|
 /** Matches a file that may reach the database, directly or through an ORM. */
 const USES_DATABASE =
   /["'](pg|postgres|pg-\w+|slonik|knex|kysely|(@nestjs\/)?(typeorm|sequelize)|drizzle-orm|@mikro-orm)\b|prisma/i;
-/** Matches the names of migration scripts that do something other than apply the migrations. */
+/** Matches migration scripts that do something other than apply the migrations. */
 const NOT_APPLYING = /creat|generat|make|new|down|undo|revert|roll|reset|drop|status|show|list|seed|^(pre|post)/i;
 
 /** The command with which each tool applies its migrations, by the name of its package. */
@@ -37,6 +37,9 @@ export function findDatabaseSetup(
     CLIENTS.some((name) => dependsOn(manifest, name)) ||
     sources.some(({ name, text }) => name.endsWith(".py") && PYTHON_CLIENT.test(text));
   if (!usesPostgres || (loads && ![...loads].some((file) => USES_DATABASE.test(readSource(file))))) return undefined;
+  // A program that migrates its database as it starts might fail on tables that exist already.
+  if (prisma === undefined && [...(loads ?? [])].some((file) => /^migrat\w*\.\w+$/.test(basename(file))))
+    return { setup: "empty", notes: [] };
   const setup = prisma === undefined ? findMigration(owner) : formatPrismaCommand(prisma, schemas);
   if (setup !== undefined) return { setup, notes: [] };
   return {
@@ -52,8 +55,10 @@ function formatPrismaCommand(schema: string, schemas: readonly string[]): string
 }
 
 function findMigration({ manifest, schemas, sources }: Package): string | undefined {
-  const [script] = Object.keys(manifest.scripts)
-    .filter((name) => /migrat/i.test(name) && !NOT_APPLYING.test(name))
+  const [script] = Object.entries(manifest.scripts)
+    .flatMap(([name, line]) =>
+      /migrat/i.test(name) && !NOT_APPLYING.test(`${name} ${line.replace(/\S*[/.]\S*/g, "")}`) ? name : [],
+    )
     .sort((a, b) => a.length - b.length);
   if (script !== undefined) return `npm run ${shellLiteral(script)}`;
   const tool = Object.entries(MIGRATORS).find(([name]) => dependsOn(manifest, name))?.[1];

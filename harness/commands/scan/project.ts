@@ -78,6 +78,10 @@ export function isInstalled({ folder, manifest }: Package): boolean {
   return names.length === 0 || names.some((name) => homes.some((home) => existsSync(join(home, name))));
 }
 
+/** The project files that a file imports directly. */
+export const listImportedFiles = (from: string): string[] =>
+  listSpecifiers(readSource(from)).flatMap((specifier) => resolveProjectFile({ specifier, from }) ?? []);
+
 /** Follows imports between a project's files. */
 export class ImportGraph {
   readonly #imports = new Map<string, string[]>();
@@ -86,10 +90,7 @@ export class ImportGraph {
   listLoadedFiles(entry: string): Set<string> {
     const files = new Set([entry]);
     for (const from of files) {
-      const imports = getOrCompute(this.#imports, from, () =>
-        listSpecifiers(readSource(from)).flatMap((specifier) => resolveProjectFile({ specifier, from }) ?? []),
-      );
-      for (const file of imports) files.add(file);
+      for (const file of getOrCompute(this.#imports, from, () => listImportedFiles(from))) files.add(file);
     }
     return files;
   }

@@ -24,7 +24,7 @@ export async function scanProject(folder: string): Promise<Scan> {
   // The probes' time limits run on this thread, so the reading is done before they start.
   const read = [
     findWorkers(packages, graph),
-    packages.flatMap((owner) => findApiTests(owner, graph)),
+    packages.flatMap((owner) => findApiTests(owner, packages, graph)),
     packages.flatMap(findSyncCode),
   ];
   const sourceFiles = packages.reduce((sum, { sources }) => sum + sources.length, 0);

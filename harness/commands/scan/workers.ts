@@ -1,9 +1,9 @@
 // Suggests the worker test for each queue worker.
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
-import { listSpecifiers, readSource, resolveProjectFile } from "../../lock/call/imports.ts";
+import { readSource } from "../../lock/call/imports.ts";
 import { type BullmqWorker, findBullmqWorkers } from "./bullmq.ts";
 import { findDatabaseSetup } from "./database.ts";
-import { type ImportGraph, JAVASCRIPT, type Package, type Suggestion } from "./project.ts";
+import { type ImportGraph, JAVASCRIPT, listImportedFiles, type Package, type Suggestion } from "./project.ts";
 import { findStartCommand, formatAppCommand } from "./start-command.ts";
 
 /** The queues whose jobs Holdfast cannot add itself. Each pattern matches a file that defines a worker. */
@@ -32,9 +32,7 @@ function suggestBullmqTest(worker: BullmqWorker, packages: readonly Package[], g
   const { file, queue } = worker;
   const start = findStartCommand(worker.owner, graph, { file, packages });
   const database = findDatabaseSetup(start.owner, start.loads);
-  const imported = listSpecifiers(file.text).flatMap(
-    (specifier) => resolveProjectFile({ specifier, from: file.path }) ?? [],
-  );
+  const imported = listImportedFiles(file.path);
   // The handler is in the worker's file, or in a file that it imports.
   const handler = [file.text, ...imported.map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ?? file.text;
   const jobName = worker.jobName ?? DISPATCH.exec(handler)?.[1];
@@ -67,14 +65,18 @@ function suggestBullmqTest(worker: BullmqWorker, packages: readonly Package[], g
 const DISPATCH = /(?:job\.name\s*===?|switch\s*\(job\.name\)\s*\{\s*case)\s*["']([^"']+)/;
 
 /** The fields that a handler reads from `job.data`. */
-const listDataFields = (source: string): string[] =>
-  [...source.matchAll(/\bjob\.data\??\.(\w+)|\{([^{}]*)\}(?:\s*:\s*\w+)?\s*=\s*job\.data\b(?!\??\.)/g)].flatMap(
+function listDataFields(source: string): string[] {
+  const alias = /\b(\w+)(?:\s*:\s*\w+)?\s*=\s*job\.data\b(?!\??\.)/.exec(source)?.[1];
+  const data = String.raw`\b(?:job\.data${alias === undefined ? "" : `|${alias}`})\b`;
+  const uses = new RegExp(String.raw`${data}\??\.(\w+)|\{([^{}]*)\}(?:\s*:\s*\w+)?\s*=\s*${data}(?!\??\.)`, "g");
+  return [...source.matchAll(uses)].flatMap(
     ([, field, list = ""]) => field ?? list.split(",").flatMap((item) => /^\s*(\w+)/.exec(item)?.[1] ?? []),
   );
+}
 
 /** Placeholders for job data, chosen by the field's name. */
 const PLACEHOLDERS: readonly (readonly [RegExp, unknown])[] = [
-  [/e?mail(Address)?$|^(to|from|recipient)$/i, "user{id}@example.com"],
+  [/e?mail(Address)?$|^(to|b?cc|from|replyTo|recipient)$/i, "user{id}@example.com"],
   [/(url|link)$/i, "https://example.com/{id}"],
   [/(amount|count|quantity|price|total)$/i, 1],
 ];
