@@ -8,11 +8,11 @@ import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "scan",
-  note: "It writes nothing into the project, and starts none of your scripts. It loads a lock module only in a guarded process, whose connections go to a Redis stub and whose file writes stay in memory.",
+  note: "It writes nothing, and starts none of your scripts. A lock module is loaded only in a guarded process.",
   positionals: [{ name: "DIR", summary: "The project's folder. Default: this folder" }],
   options: { all: flag({ group: "Output", summary: "List everything, not only the first three of each kind" }) },
   examples: [
-    { command: "scan", does: "prints a command for each lock, worker, API test suite and sync client" },
+    { command: "scan", does: "finds locks, workers, API tests and sync code" },
     { command: "scan . --all", does: "also lists the less likely candidates" },
   ],
   async run({ options: { values }, positionals: [named = "."] }, io) {

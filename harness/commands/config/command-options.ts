@@ -44,7 +44,7 @@ export const compareOptions = {
     type: metricThreshold,
     inFile: { key: "thresholds", map: true },
     whenAbsent:
-      "with --run, 5%, or 10% for p90, p99, commands and knee. For saved reports, 30% for bestCase.p50 and cpu, 150% for bestCase.p99, 10% for fullLoad, 15% for other timings and exact costs, 25% for failure counts, 50% for leaks and growth, 200% for stall, and 75% for busyKeyWait",
+      "with --run, 5%, or 10% for p90, p99, commands and knee. For stored results, see docs/reference/results.md",
     examples: ["p99=15", "acquire.p50=8"],
     summary:
       "Raises or lowers the slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",
