@@ -102,6 +102,8 @@ const crashStepSchema = z.object({
   source: sourceExcerptSchema.optional(),
   /** True if the job stayed in a Bull or BullMQ queue that no process checks for stalled jobs. */
   lacksStalledCheck: z.boolean().optional(),
+  /** True if a known queue had already let go of the job when the fault hit. */
+  wasAcknowledged: z.boolean().optional(),
   /** How a Bull or BullMQ job ended. `retried`: it was completed after a failed attempt. */
   ending: z.object({ state: z.enum(["completed", "retried", "failed"]), error: z.string().optional() }).optional(),
 });

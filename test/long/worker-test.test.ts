@@ -24,23 +24,17 @@ test.each([
   expect([exitCode, rows], text).toEqual([0, expected]);
 });
 
-// The correct workers above show that each advised fix works.
-test.each([
-  ["throwsIfBusy http", "worker-kill", "lost", "job.moveToDelayed"],
-  ["claim http", "worker-kill", "lost", "Mark the job as done after its call"],
-  ["claim http", "provider-error", "lost", "Mark the job as done after its call"],
-  ["detached key", "worker-kill", "lost", "Await the call"],
-  ["postpones smtp abrupt", "worker-terminate", "repeated", "worker.close().then(() => process.exit())"],
-  ["postpones two", "provider-error", "repeated", "Give each call its own idempotency key"],
-  ["plain count", "worker-kill", "repeated", "one MULTI or Lua script"],
-])(
-  "the buggy mail worker '%s' fails under the fault %s, with advice on the fix",
-  async (traits, fault, outcome, fix) => {
-    const { exitCode, rows, text } = await runMailer(traits, "--only-faults", fault);
-    expect([exitCode, rows], text).toEqual([1, [`failed: ${outcome}`]]);
-    expect(text).toContain(fix);
-  },
-);
+test("a retry that repeats an earlier call is advised to give each call a key", async () => {
+  const { exitCode, rows, text } = await runMailer("postpones two", "--only-faults", "provider-error");
+  expect([exitCode, rows], text).toEqual([1, ["failed: repeated"]]);
+  expect(text).toContain("Give each call its own idempotency key");
+});
+
+test("a mail that SIGTERM repeats fails, with advice on the shutdown", async () => {
+  const { exitCode, rows, text } = await runMailer("postpones smtp abrupt", "--only-faults", "worker-terminate");
+  expect([exitCode, rows], text).toEqual([1, ["failed: repeated"]]);
+  expect(text).toContain("worker.close().then(() => process.exit())");
+});
 
 test.each([
   // BullMQ redelivers the job only after this lock has expired.

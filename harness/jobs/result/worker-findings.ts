@@ -1,9 +1,10 @@
-// Words the failures of a stepped job. test/long/worker-test.test.ts applies each fix to a worker that has the defect.
+// Words the failures of a stepped job.
 
 import { formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
 import { nameProvider } from "../../service/providers/advice.ts";
+import { chooseJobOptions } from "../../service/queues/job-options.ts";
 import { chooseJobFix, formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
 import {
@@ -15,19 +16,13 @@ import {
   suggestIgnoring,
 } from "./crash-steps.ts";
 import { appFindingTexts } from "./finding-texts.ts";
+import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered } from "./loss-advice.ts";
 import { adviseOnCalls, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
 export type StagedFault = Exclude<WorkerFault, "redeliver">;
 
 const MAX_STEPS = 40;
 
-const MARK_AFTERWARDS =
-  "Mark the job as done after its call, not before. To keep a second worker out, send an idempotency key, or take a lock that expires, as in holdfast/examples/bullmq-handler.";
-const POSTPONE =
-  "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
-/** `close` alone leaves the process running if it has another connection or a server. */
-const CLOSE_THEN_EXIT =
-  'Close every worker, which finishes its job, and then exit: process.once("SIGTERM", () => worker.close().then(() => process.exit())). In NestJS, call app.enableShutdownHooks().';
 const NO_STALLED_CHECK =
   "The job stayed in its queue, and no process checked for stalled jobs. BullMQ 1 needs a QueueScheduler for that and for delayed retries, and later versions have the option skipStalledCheck. If another process does this check, start both with --role.";
 const SIDEKIQ_FETCH =
@@ -39,45 +34,24 @@ function describeCause(fault: StagedFault, { after, kind, refusal }: FailedStep)
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
 }
 
-function adviseOnRetries({ ending, timeline = [] }: FailedStep, library = ""): string {
-  // A job that is removed on completion has no ending, but a retry sends its first command again.
-  const [first, ...later] = timeline
-    .filter(({ kind }) => kind === "command")
-    .map(({ text }) => text.split(" ", 2).join(" "));
-  if (ending ? ending.state === "retried" : /^(SET|SADD|HSETNX|INSERT)/.test(first ?? "") && later.includes(first!))
-    return MARK_AFTERWARDS;
-  if (ending?.state === "failed")
-    return "Add the job with `attempts` and `backoff`, and release its lock or claim when the call fails.";
-  if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
-  return "Throw when the call fails, so that the queue retries the job. fetch and some SDKs only return the error.";
-}
-
-const isRedelivered = ({ timeline = [] }: FailedStep): boolean =>
-  timeline.some(({ process }) => process !== timeline[0]!.process);
-
-function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
-  const { ending } = step;
-  if (isRedelivered(step) && ending?.state === "failed") return POSTPONE;
-  if (isRedelivered(step)) return MARK_AFTERWARDS;
-  if (library === "Celery") return "Set task_acks_late and task_reject_on_worker_lost.";
-  if (library.startsWith("Bull"))
-    return ending?.state !== "failed" && !step.storedIn?.some((key) => key.endsWith(":active"))
-      ? "Await the call before the handler returns."
-      : undefined;
-  return undefined;
-}
-
-function chooseFix(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
+function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library = ""): string | undefined {
   const { outcome, affected = [], kind } = step;
   const isMissing = outcome === "lost" || outcome === "half-done";
-  if (fault === "worker-terminate") return library?.startsWith("Bull") ? CLOSE_THEN_EXIT : undefined;
-  const ofCalls = adviseOnCalls(step);
+  if (fault === "worker-terminate") return adviseOnShutdown(step, library);
+  const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
+  const ofCalls = isOwnEffect ? undefined : adviseOnCalls(step);
   if (ofCalls) return ofCalls;
-  if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
-  const general = suggestFix(step, library);
-  if (kind || affected.every((subject) => subject.startsWith("the write"))) return general;
-  if (isMissing) return adviseOnLoss(step, library) ?? general;
-  return suggestFix({ ...step, affected: [] });
+  if (fault !== "worker-kill" && isMissing)
+    return adviseOnFailedCall(step, library, Number(chooseJobOptions(plan)?.attempts) > 1);
+  const isOfData = kind !== undefined || affected.every((subject) => subject.startsWith("the write"));
+  const ofSteps = isMissing && !isOfData ? adviseOnCrash(step, library) : undefined;
+  const general =
+    ofSteps ?? suggestFix(isOfData || isMissing ? step : { ...step, affected: [] }, library, isRedelivered(step));
+  if (!isOwnEffect) return general;
+  const { check, class: name } = HARMS[outcome as Harm];
+  // A job that came back was kept in its queue, so the usual advice for a loss does not fit.
+  const usual = outcome === "lost" && isRedelivered(step) ? undefined : appFindingTexts[name]?.fix;
+  return chooseJobFix(check, general ?? usual, plan.guarantee);
 }
 
 /** States why the queue never returned the job, if no change to the job's code would help. */
@@ -90,7 +64,7 @@ function blameQueue(fault: StagedFault, step: FailedStep, library: string | unde
 
 function describeEnding({ ending }: FailedStep): string[] {
   if (!ending) return [];
-  if (ending.state === "failed") return [`The job has no attempts left. Its last error: ${ending.error}`];
+  if (ending.state === "failed") return [`The queue lists the job as failed. Its last error: ${ending.error}`];
   return [`The queue lists the job as completed${ending.state === "retried" ? ", after a retry" : ""}.`];
 }
 
@@ -125,11 +99,7 @@ export function explainWorkerFailure(
       timeline: timeline.slice(0, MAX_STEPS),
       source,
       notes,
-      fix: ofQueue
-        ? undefined
-        : isOwnEffect
-          ? chooseJobFix(kind.check, suggestFix(step, library) ?? appFindingTexts[kind.class]?.fix, plan.guarantee)
-          : chooseFix(fault, step, library),
+      fix: ofQueue ? undefined : chooseFix(fault, step, plan, library),
     },
   };
 }

@@ -120,6 +120,7 @@ export class CrashPointTester {
         ...step,
         timeline: this.tell(state, newEffects, recovery),
         lacksStalledCheck: recovery.lacksStalledCheck,
+        wasAcknowledged: isCompletedInBull(state.snapshot),
         ending: readBullEnding(recovery.snapshots.at(-1)!),
       };
     });

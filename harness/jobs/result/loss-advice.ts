@@ -1,0 +1,67 @@
+// Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps, and otherwise gives no advice.
+// test/long/job-advice.test.ts has a broken worker, its fix and a decoy for each.
+import { isReadOnly } from "../../redis/commands.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { FailedStep } from "./crash-steps.ts";
+
+const MARK_AFTERWARDS =
+  "Mark the job as done after its call, not before, and do not finish a job whose lock is busy. See holdfast/examples/bullmq-handler.";
+const POSTPONE =
+  "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
+const RELEASE_ON_FAILURE = "Release the job's lock or claim when its call fails, so that a retry can take it.";
+const FAIL_WITH_CALL =
+  "Throw when the call fails, and await it, so that the queue retries the job. fetch and some SDKs only return the error.";
+/** `close` alone leaves the process running if it has another connection or a server. */
+const CLOSE_THEN_EXIT =
+  'Close every worker, which finishes its job, and then exit: process.once("SIGTERM", () => worker.close().then(() => process.exit())). In NestJS, call app.enableShutdownHooks().';
+
+/** The key or the table that a command uses. */
+const readTarget = ({ text }: TimelineEntry): string | undefined =>
+  /\b(?:INTO|UPDATE|FROM) +"?([\w.]+)/i.exec(text)?.[1] ?? text.split(" ", 2)[1];
+
+const mayWrite = ({ text }: TimelineEntry): boolean => !isReadOnly(text.split(" ", 1)[0]!) && !/^SELECT/i.test(text);
+
+export const isRedelivered = ({ timeline = [] }: FailedStep): boolean =>
+  timeline.some(({ process }) => process !== timeline[0]!.process);
+
+/** Finds the write from before the fault at which the job's retry stopped: the retry's last command used the same key or table. */
+function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undefined {
+  const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);
+  const commands = (entries: TimelineEntry[]) => entries.filter(({ kind }) => kind === "command");
+  const last = commands(timeline.slice(faultAt + 1)).findLast(
+    ({ text }) => !/^(DEL|UNLINK|COMMIT|ROLLBACK)\b/i.test(text),
+  );
+  if (faultAt < 0 || !last || last.fault) return undefined;
+  return commands(timeline.slice(0, faultAt)).findLast(
+    (early) => mayWrite(early) && readTarget(early) === readTarget(last),
+  );
+}
+
+const isBull = (library: string): boolean => library.startsWith("Bull");
+
+/** @param hasRetries whether the job is known to have had further attempts */
+export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries: boolean): string | undefined {
+  const { state } = step.ending ?? {};
+  const isBlocked = findBlockingWrite(step) !== undefined;
+  if (state === "failed" && !hasRetries) return "Add the job with `attempts` and `backoff`.";
+  if (state === "failed") return isBlocked ? RELEASE_ON_FAILURE : undefined;
+  if (isBlocked && state !== "completed") return MARK_AFTERWARDS;
+  if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
+  return state === "completed" || (isBull(library) && !state) ? FAIL_WITH_CALL : undefined;
+}
+
+export function adviseOnCrash(step: FailedStep, library: string): string | undefined {
+  const { ending, storedIn = [] } = step;
+  const blocking = isRedelivered(step) && findBlockingWrite(step);
+  if (blocking) return ending?.state === "failed" && /^EVAL| [PE]X /i.test(blocking.text) ? POSTPONE : MARK_AFTERWARDS;
+  if (isRedelivered(step)) return undefined;
+  if (library === "Celery")
+    return storedIn.length === 0 ? "Set task_acks_late and task_reject_on_worker_lost." : undefined;
+  return step.wasAcknowledged ? "Await the call before the handler returns." : undefined;
+}
+
+/** A worker that is closed properly finishes its job, so only a job that outlived its worker shows that it was not. */
+export function adviseOnShutdown(step: FailedStep, library: string): string | undefined {
+  if (!isBull(library)) return undefined;
+  return step.wasAcknowledged ? adviseOnCrash(step, library) : CLOSE_THEN_EXIT;
+}
