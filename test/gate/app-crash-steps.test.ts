@@ -15,13 +15,13 @@ describe
       expect(why).toMatch(/between `LPOP waiting` and `HSET taken 2 \d+`/);
       expect(steps[2].backAfterMs).toBeGreaterThan(600_000);
       expect(steps[3].redeliveryCommands).toEqual(expect.arrayContaining(["LPOP waiting", "HSET taken"]));
-      expect(result.limits).toMatchObject([{ message: expect.stringContaining("runs twice") }]);
+      expect(result.limits).toMatchObject([{ message: expect.stringContaining("can be repeated") }]);
       const checked = await startHarness(["check", `harness-results/${result.id}`, "--json"], home);
       expect(JSON.parse(checked.stdout)).toEqual(result);
     });
 
     test.for([
-      [2, /`UPDATE orders SET refunded = refunded \+ 10 WHERE id = 2`.* orders.refunded: 20, expected 10/],
+      [2, /orders.refunded: 20, expected 10.* `UPDATE orders SET refunded = refunded \+ 10 WHERE id = 2`/],
       [28, /"taking 3 jobs"/],
     ])(
       "reports the independently computed outcome at each crash point of generated worker %i",

@@ -16,8 +16,15 @@ test.for([
   [["--effect", "completed (.+)"]],
   [["--effect-command", "true"]],
 ])("a job that a crash loses stays FAILED with %j", async ([options], { expect }) => {
-  const { exitCode, text } = await runMailer("claim http", ...PRIVATE, "--only-faults", "worker-kill", ...options);
+  const { exitCode, folder, text } = await runMailer(
+    "claim http",
+    ...PRIVATE,
+    "--only-faults",
+    "worker-kill",
+    ...options,
+  );
   expect(exitCode, text).toBe(1);
+  expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(1);
   expect(text).toMatch(/1\) A job is (lost|left half-done) if its worker crashes/);
 });
 

@@ -14,7 +14,14 @@ export async function runWorkerTest(options: string[], command: string, interrup
   const { exitCode, stdout, stderr } = await run;
   const result = exitCode === 64 ? undefined : JSON.parse(readFileSync(join(out, "latest/result.json"), "utf8"));
   const rows = result?.worker?.rows.map(({ state, outcome }) => `${state}: ${outcome.replace(/ at step.*/, "")}`);
-  return { exitCode, stdout, result, rows, text: `${stdout} ${stderr}`.replace(/\s+/g, " ") };
+  return {
+    exitCode,
+    stdout,
+    folder: join(out, "latest"),
+    result,
+    rows,
+    text: `${stdout} ${stderr}`.replace(/\s+/g, " "),
+  };
 }
 
 export const runMailer = (traits: string, ...options: string[]) =>

@@ -21,12 +21,13 @@ import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { explainIncompleteHistory, truncatedLineWarnings } from "../../history/read.ts";
 import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
+import { replaceTimedTrials } from "../../jobs/result/merge-properties.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckMatrixCells } from "../../lock/matrix/judge-stored.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { recheckStoredRun } from "../../lock/result/recheck.ts";
-import type { AppResult } from "../../results/app-schema.ts";
+import { type AppResult, isOnlyStepped } from "../../results/app-schema.ts";
 import { acceptedFindingsOfResult, applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
@@ -101,6 +102,7 @@ async function recheckAny(
     throw invalidOptionsError(`--check applies only to lock runs, but this run is of kind ${stored.kind}.`);
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);
   if (stored.kind === "app") {
+    if (isOnlyStepped(stored)) return stored;
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));
     const history = await readHistoryOfAnyVersion(folder);
     const interrupted = stored.status === "interrupted" ? stored.statusReason : undefined;
@@ -115,7 +117,8 @@ async function recheckAny(
         limits: [],
         help: null,
       };
-    return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
+    const timed = assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
+    return replaceTimedTrials(stored, timed);
   }
   const { result, run } = await recheckStoredRun(folder, knownScenarios, checks);
   for (const warning of truncatedLineWarnings(run)) io.stderr(`${warning}\n`);

@@ -87,6 +87,8 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       if (continues())
         timed = await runTimedRows({ request, redis, run, io, known, hasTestedKills: coversTimedKills(plan, seen) });
       else if (request.bail) timed.leftOut = ["all trials (--bail)"];
+      // `harness check` reads the history by the stored plan.
+      run.folder.writePlan({ ...plan, ...timed.learned });
     }
 
     run.folder.writePlan(plan);

@@ -81,7 +81,7 @@ export function explainWorkerFailure(
   const isOfContent = outcome === "key reused" || outcome === "wrong content";
   const notes = [
     ...(effects && !isOfContent ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
-    ...(outcome === "lost" ? [] : showValues(step)),
+    ...(outcome === "lost" && !isOwnEffect ? [] : showValues(step)),
     ...(outcome === "repeated" || isOfContent ? [] : describeEnding(step)),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
     ...(outcome === "late" && backAfterMs !== undefined

@@ -20,6 +20,7 @@ import { formatJobTitle } from "../findings.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
+import { mergeProperties } from "./merge-properties.ts";
 import { describeCallInFlight, describeRefusals, listAffectedCalls } from "./provider-advice.ts";
 import { explainWorkerFailure, type StagedFault } from "./worker-findings.ts";
 
@@ -199,22 +200,6 @@ function listProperties(
     }),
   );
   return [...ofRedelivery, ...violated, coverage];
-}
-
-const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
-
-/** Merges properties with the same name, and keeps the worst state. "Not tested" beats a pass, because each kind of test covers other faults. */
-function mergeProperties(properties: readonly Property[]): Property[] {
-  return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
-    const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;
-    if (same.length === 1 || worst.state === "not tested") return worst;
-    if (worst.state === "held")
-      return { ...worst, tested: Object.assign({}, ...same.map((one) => one.state === "held" && one.tested)) };
-    return {
-      ...worst,
-      findings: [...new Set(same.flatMap((one) => (one.state === "violated" && one.findings) || []))],
-    };
-  });
 }
 
 function listFindings(
