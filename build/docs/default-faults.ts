@@ -85,6 +85,10 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     effect: "in the worker test, a stub accepts a call and hangs up",
     source: "a broken connection",
   },
+  "second-job": {
+    effect: "in the worker test, a different job runs after the first, and at each step of it and of its producer",
+    source: "a busy queue",
+  },
 };
 
 export function defaultFaultsSection(): string {

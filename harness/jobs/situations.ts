@@ -9,7 +9,7 @@ export interface Situation {
   isStepped?: true;
   /** False if no timed trial, which injects a fault while many jobs run, can bring the situation about. */
   isTimed?: false;
-  /** True if the situation is a stub's fault. */
+  /** True if the situation is a stub's fault, or is judged by the calls that stubs receive. */
   needsStubs?: true;
   /** The simulated faults that bring the situation about under `--virtual`. Absent if it needs real processes. */
   inSearch?: readonly CommandFaultName[];
@@ -56,6 +56,7 @@ const SITUATIONS = {
   redeliver: { when: "it is delivered twice", isStepped: true, isTimed: false },
   "provider-error": { when: "the provider refuses a call", isStepped: true, isTimed: false, needsStubs: true },
   "provider-reply-lost": { when: "the provider's reply is lost", isStepped: true, isTimed: false, needsStubs: true },
+  "second-job": { when: "a different job runs", isStepped: true, isTimed: false, needsStubs: true },
 } satisfies Record<string, Situation>;
 
 export type DefaultFaultName = keyof typeof SITUATIONS;

@@ -2,7 +2,13 @@
 import { type Answer, isAccepted, isServerError, type Outcome } from "../service/data/outcome.ts";
 import type { ScenarioExecutor } from "../service/scenario/player.ts";
 import type { JobDelivery, TestRunSettings, TimedAction } from "../service/scenario/testbed.ts";
-import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../service/scenario/trial.ts";
+import {
+  isRedelivered,
+  JOB_PAIR_SCENARIO,
+  overlapsJobs,
+  type ScenarioTrial,
+  testsClientRetry,
+} from "../service/scenario/trial.ts";
 
 const CLIENT_RETRY_DELAYS_MS = [1_000, 10_000];
 
@@ -14,6 +20,7 @@ export async function playTrial(
   const { testbed, stubs } = player;
   const { mode, actions } = trial;
   stubs.begin(trial);
+  if (testbed.jobs) testbed.jobs.runsProducer = trial.scenario === JOB_PAIR_SCENARIO;
   if (mode === "idle") return await observeIdleService(player);
   if (mode === "profiling") return await measureActionAlone(player, actions[0]!);
   const contenders = actions.map(
@@ -26,6 +33,11 @@ export async function playTrial(
   );
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
   if (isRedelivered(trial) || mode === "overtaken") return await runJobDeliveryTest(player, trial, contenders[0]!);
+  if (overlapsJobs(trial)) {
+    const { answers, overlap } = await testbed.overlapJobs!(contenders[0]!, contenders[1]!, mode);
+    await stubs.callBackAfter(() => testbed.awaitRecovery(0));
+    return { ...(await player.readOutcome(answers)), overlap };
+  }
   let answers: Answer[] = [];
   if (testsClientRetry(trial))
     await testbed.withFaults(async () => {

@@ -64,6 +64,7 @@ export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as c
 
 export const WORKER_FAULTS = [
   "redeliver",
+  "second-job",
   "worker-kill",
   "worker-terminate",
   "provider-error",
@@ -73,6 +74,8 @@ export type WorkerFault = (typeof WORKER_FAULTS)[number];
 
 /** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
 export const REDELIVERED_ID = 1;
+/** The two different jobs that overlap. That test has stubs, and restores all that a job may remember. */
+export const JOB_PAIR_IDS = [REDELIVERED_ID, 2];
 /** The job whose worker is killed at each step, and the job that then checks whether the queue still works. */
 export const CRASH_IDS = { job: 2, probe: 3, batch: [4, 5] };
 
@@ -145,6 +148,12 @@ export type AppPlan = z.infer<typeof appPlanSchema>;
 /** The faults through which one job is stepped, in the order of their tests. */
 export const listSteppedFaults = ({ situations = [] }: Pick<AppPlan, "situations">): WorkerFault[] =>
   WORKER_FAULTS.filter((fault) => situations.some((one) => one.fault === fault && one.runs.includes("stepped")));
+
+/** Explains why a second job would equal the first. Undefined if their data can differ. */
+export function explainEqualJobs({ work }: AppPlan): string | undefined {
+  if (work.from === "bullmq") return /\{(uu)?id\}/.test(work.data) ? undefined : "--data has no {id}";
+  return "command" in work && work.command.includes("{id}") ? undefined : "--start has no {id}";
+}
 
 /** Writes a check or an effect option for a hint. Alone, such an option would give the run this machine's network, and no stubs. */
 export const formatCheckFlag = ({ hasStubs }: AppPlan, flag: string): string =>

@@ -92,6 +92,7 @@ function describeTrigger(counterexample: SimulationCounterexample, isApp = false
     // The messages of these two properties name their situation, such as a redelivery or a provider's error.
     if (property === ATOMIC || property === IDEMPOTENT) return false;
     if (trial?.[1] === "overtaken") return "No fault is needed, only a fast worker.";
+    if (isApp && trial?.[1]?.includes("jobs")) return "No fault is needed, only two jobs.";
     // In a race condition, a delay only makes two requests interleave in a certain way.
     if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
       return "No fault is needed, only two concurrent requests.";

@@ -185,7 +185,11 @@ export function appHeadline(result: AppResult): string {
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
   if (status === "unknown") return `Not tested: ${listPropertyNamesInState("not tested", properties)}.`;
-  if (isOnlyStepped(result)) return workerHeadline(result.worker!);
+  if (isOnlyStepped(result))
+    return workerHeadline(
+      result.worker!,
+      result.findings.some(({ fault }) => fault === null),
+    );
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;

@@ -128,10 +128,11 @@ function summarizeUntested([first, ...others]: readonly string[]): string[] {
 }
 
 /** The verdict of a worker test that passed or failed. */
-export function workerHeadline({ rows }: WorkerTest): string {
+export function workerHeadline({ rows }: WorkerTest, failsWithoutFault: boolean): string {
   const count = (state: string) => rows.filter((row) => row.state === state).length;
   const all = plural(count("passed") + count("failed") + count("not guaranteed"), "situation");
   if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
+  if (failsWithoutFault) return "The job went wrong without any fault.";
   const tolerated = rows.filter(({ state }) => state === "not guaranteed");
   const conditions = describeConditions(rows.flatMap((row) => row.conditions ?? []));
   if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}${conditions}.`;

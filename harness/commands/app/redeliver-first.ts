@@ -33,9 +33,10 @@ export async function runRedeliveryTest(
   );
   if (error instanceof HarnessError) return { error };
   if (error !== undefined) throw error;
-  if (first.error || !request.warm?.redelivers) return first;
+  const { redelivers, jobPair } = request.warm ?? {};
+  if (first.error || !(redelivers || jobPair)) return first;
   const { properties = [] } = result;
-  if (properties.some(({ name }) => name === IDEMPOTENT)) return { ...first, redelivery: result };
+  if (!redelivers || properties.some(({ name }) => name === IDEMPOTENT)) return { ...first, redelivery: result };
   const other = properties.find(({ state }) => state !== "held");
   const message = other && other.state !== "held" ? other.message : result.statusReason;
   return { ...first, redelivery: { ...result, properties: [{ name: IDEMPOTENT, state: "not tested", message }] } };

@@ -7,11 +7,11 @@ import { getSituation } from "../../jobs/situations.ts";
 import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
-import { FailingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
+import { FailingJob, KeyReusingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
 import { describeMissingEffect } from "../../jobs/stepped/source/source.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type CrashStep, isCrashFailure, listCrashes } from "../../results/app-schema.ts";
-import { listSteppedFaults } from "../../service/plan.ts";
+import { explainEqualJobs, listSteppedFaults } from "../../service/plan.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -48,7 +48,8 @@ export async function runSteppedRows(stepped: SteppedRun): Promise<void> {
   // An effect option takes the place of the job's first write. It adds to the job's calls.
   const job = seen.job && (!plan.effects || seen.job.calls.length > 0) ? seen.job : undefined;
   const faults = listSteppedFaults(plan).filter(
-    (fault): fault is StagedFault => fault !== "redeliver" && (job !== undefined || fault === "worker-kill"),
+    (fault): fault is StagedFault =>
+      fault !== "redeliver" && fault !== "second-job" && (job !== undefined || fault === "worker-kill"),
   );
   if (faults.length === 0 || !stepped.continues()) return;
   const error = await withRecordedJob({ ...request, job }, redis, run, io, (prepared, show) =>
@@ -63,12 +64,14 @@ export async function runSteppedRows(stepped: SteppedRun): Promise<void> {
 }
 
 async function runFirstJob({ request: { plan, redelivery: search }, run, io, seen }: SteppedRun): Promise<void> {
-  const warm = { ...search!.warm, deliveries: seen.deliveries };
+  if (listSteppedFaults(plan).includes("second-job") && !explainEqualJobs(plan)) seen.jobPair = { steps: 0 };
+  const warm = { ...search!.warm, deliveries: seen.deliveries, jobPair: seen.jobPair };
   const { job, redelivery, error } = await runRedeliveryTest({ ...search!, warm }, run.folder, io);
   if (error && !(error instanceof UntestableJob) && isRequired(plan, seen, "redeliver")) throw error;
   if (job && (plan.effects || job.calls.length + job.data.length > 0)) Object.assign(seen, { job, redelivery });
   else seen.obstacle = error?.message ?? describeMissingEffect(plan);
   seen.hasFailedAlone = error instanceof FailingJob;
+  seen.reusesKey = error instanceof KeyReusingJob;
 }
 
 async function injectFaults(

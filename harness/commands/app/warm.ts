@@ -18,6 +18,7 @@ import { ScenarioSearch } from "../../races/search/search.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
+import { JOB_PAIR_SCENARIO } from "../../service/scenario/trial.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 import type { CommandIo } from "../io.ts";
@@ -54,7 +55,7 @@ export async function searchOnReusedProcesses(
   options: SimulationSearchOptions,
   live: { listRoutes?(): FaultSearchResult["routes"] },
 ): Promise<FaultSearchResult> {
-  const { namedFaults = [], redelivers, deliveries, onFirstRun } = context;
+  const { namedFaults = [], redelivers, deliveries, jobPair, onFirstRun } = context;
   const own = {
     seed: options.seed,
 
@@ -69,10 +70,10 @@ export async function searchOnReusedProcesses(
     if (source instanceof JobSource && !followUps) {
       followUps = redelivers ? source.followUps : [];
       onFirstRun?.(source.summary!);
-      if (!redelivers) return NOTHING_SEARCHED;
+      if (!redelivers && !jobPair) return NOTHING_SEARCHED;
     }
     const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
-    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, deliveries, unrecorded });
+    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, deliveries, jobPair, unrecorded });
     live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;
@@ -102,9 +103,12 @@ const NOTHING_SEARCHED: FaultSearchResult = { properties: [], leftOut: [], limit
 const joinSearches = (origin: FaultSearchResult, next: FaultSearchResult): FaultSearchResult => ({
   ...origin,
   ...next,
-  properties: next.properties.map(
-    (own) => (own.state === "held" && origin.properties.find(({ name }) => name === own.name)) || own,
-  ),
+  properties: [
+    ...next.properties.map(
+      (own) => (own.state === "held" && origin.properties.find(({ name }) => name === own.name)) || own,
+    ),
+    ...origin.properties.filter((own) => !next.properties.some(({ name }) => name === own.name)),
+  ],
   leftOut: [...new Set([...origin.leftOut, ...next.leftOut])],
   limits: [...origin.limits, ...next.limits],
   warnings: [...new Set([...origin.warnings, ...next.warnings])],
@@ -121,7 +125,7 @@ export function replayOnReusedProcesses(
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput, network, usesRealHosts, onFirstRun }: ReusedProcessContext,
+  { simulation, run, io, redisBin, showOutput, network, usesRealHosts, jobPair, onFirstRun }: ReusedProcessContext,
   {
     replayed,
     scenario,
@@ -157,7 +161,8 @@ async function withRunner<Result>(
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
   const hasDefaultStubs = !usesRealHosts && (refusesOutside || isInPrivateNetwork());
-  const job = plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario));
+  const job =
+    plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario ?? (jobPair && JOB_PAIR_SCENARIO)));
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new RealTimeRunner(source, {
     ...{ ...own, plan, cwd, signal, listen, tell },

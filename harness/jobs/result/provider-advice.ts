@@ -1,6 +1,7 @@
 // Words the fixes and limits that depend on a job's providers.
-import type { CrashStep } from "../../results/app-schema.ts";
+import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import { adviseOnCallInFlight, nameProvider, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
+import { formatJobTitle, HARMS } from "../findings.ts";
 
 const RECORD_PROGRESS =
   'Give each call its own idempotency key, or set a "done" marker after each, so that a retry skips the calls that succeeded.';
@@ -37,6 +38,15 @@ export function suggestExemptions(step: CrashStep): string[] {
       `If that field may differ, as a count of attempts does, pass --scenario a file with: export default { ignore: ${JSON.stringify([...new Set(fields)])} }`,
     ];
   return step.outcome === "repeated" ? suggestReadOnly(listAffectedCalls(step)) : [];
+}
+
+/** The finding for a job that reuses a key in its first run. */
+export function explainReusedKey(
+  evidence: string,
+): Pick<AppResult["findings"][number], "check" | "class" | "message" | "story"> {
+  const { text: _, ...kind } = HARMS["key reused"];
+  const story = { timeline: [], notes: [evidence], fix: REUSED_KEY_FIX };
+  return { ...kind, message: `${formatJobTitle("key reused", undefined)}.`, story };
 }
 
 /** Explains the repeat of a call in flight, which does not fail the run. */

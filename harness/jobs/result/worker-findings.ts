@@ -19,7 +19,7 @@ import { appFindingTexts } from "./finding-texts.ts";
 import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered } from "./loss-advice.ts";
 import { adviseOnCalls, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
-export type StagedFault = Exclude<WorkerFault, "redeliver">;
+export type StagedFault = Exclude<WorkerFault, "redeliver" | "second-job">;
 
 const MAX_STEPS = 40;
 

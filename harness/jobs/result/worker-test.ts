@@ -1,7 +1,7 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
-
-import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
+import { IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
+import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
 import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
   type AppResult,
@@ -12,7 +12,13 @@ import {
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
-import { type AppPlan, formatCheckFlag, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
+import {
+  type AppPlan,
+  explainEqualJobs,
+  formatCheckFlag,
+  listSteppedFaults,
+  WORKER_FAULTS,
+} from "../../service/plan.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -21,13 +27,14 @@ import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
 import { mergeProperties } from "./merge-properties.ts";
-import { describeCallInFlight, describeRefusals, listAffectedCalls } from "./provider-advice.ts";
+import { describeCallInFlight, describeRefusals, explainReusedKey, listAffectedCalls } from "./provider-advice.ts";
 import { explainWorkerFailure, type StagedFault } from "./worker-findings.ts";
 
 export interface WorkerObservations extends Pick<AppResult, "redelivery" | "crashSteps"> {
   /** What the first job did. Undefined if it had no visible effect, or if only the user's effect option observes it. */
   job?: JobSummary | undefined;
   deliveries: DeliveryOutcomes;
+  jobPair?: JobPairOutcome;
   outcomes: Partial<Record<StagedFault, CrashStep[] | { obstacle: string }>>;
   /** The first failure of `--never` and of `--check`. A fault of null means that there was none. */
   checkFailures: (CheckFailure & { fault: StagedFault | null })[];
@@ -37,6 +44,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   obstacle?: string | undefined;
   /** True if the job fails without any fault. Nothing else is then tested. */
   hasFailedAlone?: boolean;
+  /** True if it fails because it sends one idempotency key with two different calls. */
+  reusesKey?: boolean;
 }
 
 type Row = WorkerTest["rows"][number];
@@ -57,6 +66,9 @@ const CHECK_CLASSES = { never: "forbidden line", check: "check failed" } as cons
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
 
+/** Whether the search on reused processes tests this fault. Its result has the findings. */
+const isSearched = (fault: string): boolean => fault === "redeliver" || fault === "second-job";
+
 const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashStep[] => {
   const outcome = outcomes[fault];
   return Array.isArray(outcome) ? outcome : [];
@@ -76,6 +88,16 @@ function listDeliveryRows({ deliveries, redelivery }: WorkerObservations): Row[]
     if (!harm) return { ...row, ...ONCE, ...collectConditions([deliveries[kind]]) };
     return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: harm };
   });
+}
+
+function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPlan): Row {
+  const { steps = 0, harm, obstacle = explainEqualJobs(plan) } = jobPair ?? {};
+  const verdict = redelivery?.properties?.find(({ name }) => name === SERIALIZABLE)?.state;
+  const where = verdict === "held" && steps > 1 ? `each of ${steps} steps` : "each step";
+  const row = { fault: "second-job", situation: `a different job runs at ${where}` };
+  if (verdict === "violated") return { ...row, state: "failed", outcome: harm ?? "wrong result" };
+  if (obstacle) return { ...row, state: "not applicable", outcome: obstacle };
+  return { ...row, ...(verdict === "held" ? ONCE : NOT_TESTED) };
 }
 
 function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
@@ -119,8 +141,7 @@ export function isRequired(plan: AppPlan, seen: WorkerObservations, fault: strin
 
 function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situation }: Row): string {
   const outcome = seen.outcomes[fault as StagedFault];
-  const ofRedelivery =
-    fault === "redeliver" && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
+  const ofRedelivery = isSearched(fault) && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
   if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;
   if (!outcome) return seen.obstacle ?? `The run did not bring about this situation: ${situation}.`;
   if ("obstacle" in outcome) return `The fault ${fault} was not injected, because ${outcome.obstacle}.`;
@@ -177,11 +198,16 @@ function listProperties(
     state !== "not applicable" &&
     (state !== "not tested" || listSteps(seen, fault as StagedFault).length > 0 || isRequired(plan, seen, fault));
   const counted = rows.filter(counts);
-  if (seen.hasFailedAlone || (counted.length > 0 && !seen.job && !plan.effects))
+  if (!seen.reusesKey && (seen.hasFailedAlone || (counted.length > 0 && !seen.job && !plan.effects)))
     return [{ name: FIRST_JOB_PROPERTY, state: "not tested", message: seen.obstacle ?? "No job has finished." }];
   const ofRedelivery = (
-    counted.some(({ fault }) => fault === "redeliver") ? (seen.redelivery?.properties ?? []) : []
-  ).filter((one) => one.name === IDEMPOTENT || (one.state !== "held" && plan.workerFaults));
+    counted.some(({ fault }) => isSearched(fault)) ? (seen.redelivery?.properties ?? []) : []
+  ).filter(
+    (one) =>
+      one.name === IDEMPOTENT ||
+      (one.name === SERIALIZABLE && one.state === "violated") ||
+      (one.state !== "held" && plan.workerFaults),
+  );
   if (counted.length === 0 && !plan.workerFaults) return ofRedelivery;
   const open = counted.find(({ state }) => state === "not tested");
   const faults = Object.fromEntries(counted.map(({ situation, state }) => [situation, state !== "not tested"]));
@@ -232,7 +258,8 @@ function listFindings(
     message: `${formatJobTitle(CHECK_CLASSES[check], fault ? getSituation(fault).when : undefined)}.`,
     story: { timeline: [], notes: [message, ...lines] },
   }));
-  return [...ofJob, ...ofChecks];
+  const ofKey = seen.reusesKey ? [{ ...explainReusedKey(seen.obstacle!), ...locate(null), property: guarantee }] : [];
+  return [...ofKey, ...ofJob, ...ofChecks];
 }
 
 const UNSEEN_HARM = "Lost and repeated jobs were not counted, because the run saw no effect that names a job.";
@@ -262,9 +289,15 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
   const isOnlyTimed = (fault: string) => fault === "worker-terminate" && plan.effects && !job?.calls.length;
   const rows = listSteppedFaults(plan)
     .filter((fault) => !isOnlyTimed(fault))
-    .flatMap((fault) => (fault === "redeliver" ? listDeliveryRows(seen) : makeFaultRow(seen, fault)));
+    .flatMap((fault) =>
+      fault === "redeliver"
+        ? listDeliveryRows(seen)
+        : fault === "second-job"
+          ? makeJobPairRow(seen, plan)
+          : makeFaultRow(seen, fault),
+    );
   const trials = rows
-    .filter(({ fault }) => fault in seen.outcomes || (plan.workerFaults && job && fault !== "redeliver"))
+    .filter(({ fault }) => fault in seen.outcomes || (plan.workerFaults && job && !isSearched(fault)))
     .filter(({ state }) => state !== "not applicable")
     .map((row, index) => makeTrial(seen, row, timedTrials.length + index));
   const findings = listFindings(timed, plan, seen, trials, guarantee);
@@ -304,7 +337,9 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
       ...new Set([
         ...(timed.leftOut ?? []),
         ...untested,
-        ...(job ? ["different jobs that share an idempotency key or a marker"] : []),
+        ...rows.flatMap(({ fault, state, outcome }) =>
+          fault === "second-job" && state === "not applicable" ? `${fault} (${outcome})` : [],
+        ),
         ...seen.leftOut,
         ...(redelivery?.leftOut ?? []),
       ]),

@@ -4,7 +4,12 @@ import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
 import { suggestReadOnly } from "../../service/providers/advice.ts";
-import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../../service/scenario/trial.ts";
+import {
+  isRedelivered,
+  JOB_PAIR_SCENARIO,
+  type ScenarioTrial,
+  testsClientRetry,
+} from "../../service/scenario/trial.ts";
 import { formatRowCells, type RowDiff } from "./compare.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
 import type { SequentialRequestOrder } from "./orders.ts";
@@ -58,9 +63,13 @@ export function explainViolation(
   const changes = pairMissingAndExtraRows(nearest.data);
   const harm =
     changes.length > 0
-      ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
-        summariseChanges(changes))
+      ? (describeSuccessWithoutRows(
+          isRedelivered(trial) || trial.scenario === JOB_PAIR_SCENARIO ? [] : seen.answers,
+          changes,
+          additions,
+        ) ?? summariseChanges(changes))
       : `got ${formatStatuses(seen.answers)}. Sequentially, they get ${formatStatuses(nearest.baseline.answers)}`;
+  if (trial.mode === "consecutive-jobs") return [`${subject} ${harm}.`];
   const calls = Object.values(seen.tables).filter(({ source }) => source === "calls");
   // If a job repeats its only call, the first sentence and the steps already show the whole difference.
   const isSelfEvident =
@@ -103,11 +112,19 @@ function describeSuccessWithoutRows(
   return `got ${formatStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
-function describeTestedSituation({ mode, actions: [first, second], failingHost }: ScenarioTrial, job: string): string {
+function describeTestedSituation(
+  { scenario, mode, actions: [first, second], failingHost }: ScenarioTrial,
+  job: string,
+): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
   if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
+  if (mode === "consecutive-jobs") return "After the first job, a different job";
+  if (mode === "overlapping-jobs") return "When two different jobs overlapped, they";
+  if (mode === "jobs-in-one-worker") return "When one worker ran two jobs concurrently, they";
+  if (mode === "overtaken" && scenario === JOB_PAIR_SCENARIO)
+    return "When it ran before its producer had finished, the job";
   if (mode === "overtaken") return `When its job ran before the request had finished, ${first}`;
   if (mode === "retried") return `After a fault, ${first}`;
   if (mode === "refused") return `After an error from ${failingHost}, ${first}`;
@@ -229,7 +246,7 @@ function suggestNextSteps(
   { comparisons, nearest }: RunVerdict,
 ): string[] {
   const [first] = changes;
-  if (!first) return [];
+  if (!first || trial.scenario === JOB_PAIR_SCENARIO) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
   // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come from a half-finished request instead.

@@ -257,7 +257,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       hints.idleKinds,
       trial.actions.flatMap((action) => hints.timings[action]?.polls ?? []),
     );
-    traffic.isRecording = isForReport === true || trial.mode === "serial";
+    traffic.isRecording = isForReport === true || trial.mode === "serial" || trial.mode === "consecutive-jobs";
     traffic.describesStatements = isForReport === true;
     const outcome = await playTrial(player, trial, hints);
     // Holdfast's own verification requests may have started background work. Wait for it, so that it cannot affect the next test run.

@@ -168,7 +168,11 @@ export class Coverage {
     for (const [{ outline }, reasons] of this.reasons)
       for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
         tally.markUntested(
-          outline.isJob ? IDEMPOTENT : prefixWithScenarioName(outline.name, same.map(([action]) => action).join(", ")),
+          outline.isJob
+            ? outline.isJobPair
+              ? SERIALIZABLE
+              : IDEMPOTENT
+            : prefixWithScenarioName(outline.name, same.map(([action]) => action).join(", ")),
           reason,
         );
   }

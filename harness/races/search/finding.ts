@@ -14,6 +14,7 @@ import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeDeadlock } from "./deadlock.ts";
 import { explainDuplicateJob, findDuplicatedLine } from "./job-findings.ts";
+import { explainJobPair } from "./job-pair-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
@@ -54,8 +55,14 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     written: unprefix(writes.flatMap((command) => command.writes)),
   };
   const entries = run.timeline?.entries ?? [];
-  const pattern = describeDeadlock(entries) ?? (trial.actions.length === 2 ? describeRacePattern(entries) : undefined);
-  const duplicate = isRedelivered(trial) ? explainDuplicateJob(profiler, judged, ruling) : undefined;
+  const { isJobPair } = profiler.outline;
+  const isRequestRace = trial.actions.length === 2 && !isJobPair;
+  const pattern = describeDeadlock(entries) ?? (isRequestRace ? describeRacePattern(entries) : undefined);
+  const duplicate = isJobPair
+    ? explainJobPair(profiler, judged)
+    : isRedelivered(trial)
+      ? explainDuplicateJob(profiler, judged, ruling)
+      : undefined;
   const ofJob = duplicate
     ? `${duplicate.cause} ${duplicate.fix}`
     : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;

@@ -14,13 +14,15 @@ import type { RunVerdict } from "../judge/judge.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
+const MAX_ADVISED_PROVIDERS = 2;
+
 const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
   nearest.data.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
 
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
 function suggestIdempotencyFix(ruling: RunVerdict, steps: readonly SeenCommand[]): string {
   const calls = listWrongCalls(ruling);
-  if (calls.length > 0) return [...new Set(calls.map(adviseOnRepeat))].join(" ");
+  if (calls.length > 0) return [...new Set(calls.map(adviseOnRepeat))].slice(0, MAX_ADVISED_PROVIDERS).join(" ");
   if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined);
   // A claim that is not atomic with the work would trade the duplicate for a lost job.
   return steps.some(({ sql }) => sql !== undefined)

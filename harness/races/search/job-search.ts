@@ -8,6 +8,7 @@ import { describeQueueData } from "../../service/queues/job-commands.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
 import { type Coverage, formatActionNames } from "./coverage.ts";
 import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
+import { type JobPairOutcome, JobPairTester } from "./job-pairs.ts";
 import { listJobRequestRaces, listRedeliveryTests, listWorkerKillTests } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
@@ -20,6 +21,8 @@ export interface JobRedeliveryOptions {
   namedFaults?: readonly string[] | undefined;
   /** If given, the search records here which kinds of redelivery happened. */
   deliveries?: DeliveryOutcomes | undefined;
+  /** If given, the search also tests two different jobs, and records here what it did. */
+  jobPair?: JobPairOutcome | undefined;
 }
 
 /** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and on what conditions it did not. */
@@ -45,6 +48,7 @@ const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string 
 
 export class JobRedeliveryTester {
   private readonly jobs: { profiler: Profiler; action: string; target: string }[] = [];
+  readonly pairs: JobPairTester;
   private readonly coverage: Coverage;
   private readonly tally: SearchResultAggregator;
   private readonly namedFaults: readonly string[];
@@ -55,10 +59,11 @@ export class JobRedeliveryTester {
   private readonly kills = new Map<string, number>();
 
   constructor(
-    { redelivers = false, namedFaults = [], deliveries }: JobRedeliveryOptions,
+    { redelivers = false, namedFaults = [], deliveries, jobPair = { steps: 0 } }: JobRedeliveryOptions,
     coverage: Coverage,
     tally: SearchResultAggregator,
   ) {
+    this.pairs = new JobPairTester(jobPair);
     this.redelivers = redelivers;
     this.deliveries = deliveries;
     this.namedFaults = namedFaults;
@@ -68,6 +73,7 @@ export class JobRedeliveryTester {
 
   listTasks(profiler: Profiler): SearchTask[] {
     const { outline, profiles } = profiler;
+    if (outline.isJobPair) return this.pairs.listTasks(profiler);
     const adding = [...profiles].filter(([, { timing }]) => timing.job && !outline.isPairOnly);
     return adding.flatMap(([action, { steps }]) => {
       const earlyJobTasks = outline.isJob ? [] : listJobRequestRaces(profiler, action);
@@ -81,7 +87,9 @@ export class JobRedeliveryTester {
     });
   }
 
-  noteOutcome(task: SearchTask, { run }: JudgedRun, isHarmful: boolean): void {
+  noteOutcome(task: SearchTask, judged: JudgedRun, isHarmful: boolean): void {
+    if (task.profiler.outline.isJobPair) this.pairs.noteOutcome(task, judged);
+    const { run } = judged;
     const { deliveries } = this;
     const redelivery = run.outcome?.redelivery ?? "not taken";
     if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
@@ -93,6 +101,7 @@ export class JobRedeliveryTester {
 
   /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */
   isRedundant(task: SearchTask): boolean {
+    if (task.profiler.outline.isJobPair) return this.pairs.isRedundant(task);
     if (!isRedelivered(task.trial)) return false;
     const [target, sort] = [formatActionNames(task), classifyRedelivery(task)];
     const harms = this.harms.get(target);

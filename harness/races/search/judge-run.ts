@@ -1,8 +1,16 @@
 // Runs a test case and compares its result with sequential runs of the same requests. A mismatch is checked against one more such run before it is reported.
 
+import { isDeepStrictEqual } from "node:util";
 import { isAccepted, isSuccess, type Outcome } from "../../service/data/outcome.ts";
 import type { TestRunSettings } from "../../service/scenario/testbed.ts";
-import { isRedelivered, type ScenarioTrial, type Schedule, testsClientRetry } from "../../service/scenario/trial.ts";
+import {
+  isRedelivered,
+  overlapsJobs,
+  PRODUCER,
+  type ScenarioTrial,
+  type Schedule,
+  testsClientRetry,
+} from "../../service/scenario/trial.ts";
 import { dropPeriodicExternalCalls } from "../judge/idle.ts";
 import { isViolation, judge, type RunVerdict, type SequentialRunResults } from "../judge/judge.ts";
 import {
@@ -16,6 +24,7 @@ import {
 import { mayHaveScheduledRetry } from "./job-schedules.ts";
 import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 import type { Run, ScheduleRunOptions } from "./runner.ts";
+import { judgeConsecutiveJobs } from "./shared-keys.ts";
 
 export interface JudgedRun {
   schedule: Schedule;
@@ -114,11 +123,31 @@ export async function precomputeSequentialRuns(
   }
 }
 
+/** An unknown queue may keep a retry anywhere, so only its commands can tell. */
+const mayHaveOpenJob = (profiler: Profiler, { actions: [first = ""] }: ScenarioTrial, run: Run): boolean =>
+  run.outcome?.overlap?.mayHaveOpenJob ||
+  (!profiler.profiles.get(first)!.timing.job!.library && mayHaveScheduledRetry(profiler, first, run.commands));
+
+/**
+ * Lists the sequential runs in which both producers precede both jobs, so that the first job sees the second producer's data.
+ * A job that has made its call cannot stand in for a later one that its producer dropped.
+ */
+function listQueuedOrders(profiler: Profiler, { trial, faults }: Schedule, outcome: Outcome): SequentialRequestOrder[] {
+  const { commands, steps } = profiler.profiles.get(trial.actions[0]!)!;
+  const pausedAt = commands.findIndex(({ at }) => isDeepStrictEqual(at, faults[0]?.at));
+  const hasCalled = commands
+    .slice(0, pausedAt)
+    .some((one) => steps.includes(one) && one.isWrite && !one.sql && !one.words);
+  if (!commands.some(({ at }) => at.process === PRODUCER) || (hasCalled && !outcome.overlap?.isSecondQueued)) return [];
+  return [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode: "queued-together", actions }));
+}
+
 /** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */
 export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
   return (
     testsClientRetry(trial) ||
-    (trial.mode === "overtaken" && mayHaveScheduledRetry(profiler, trial.actions[0]!, run.commands))
+    (trial.mode === "overtaken" && mayHaveScheduledRetry(profiler, trial.actions[0]!, run.commands)) ||
+    (overlapsJobs(trial) && mayHaveOpenJob(profiler, trial, run))
   );
 }
 
@@ -139,6 +168,8 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   const { outcome } = run;
   if (!outcome) return { schedule, run, ruling: undefined };
   const { trial } = schedule;
+  if (trial.mode === "consecutive-jobs")
+    return { schedule, run, ruling: await judgeConsecutiveJobs(profiler, outcome) };
   const { warm, subject } = profiler.runner;
   const isJobTrial = isRedelivered(trial) || trial.mode === "overtaken";
   const rules = {
@@ -161,9 +192,11 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a later second before reporting a mismatch.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
-    const refusals = hasBackground && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
+    const refusals =
+      hasBackground && !overlapsJobs(trial) && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
     baselines = [
       ...(await gather(orders, warm ? "one more" : 3)),
+      ...(await gather(overlapsJobs(trial) ? listQueuedOrders(profiler, schedule, outcome) : [], 2)),
       // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise their background work may itself have raced.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];

@@ -93,7 +93,8 @@ export class ScenarioSearch {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
     // On real processes, a scenario whose setup sends requests needs its own instance of the service, because that setup changes the data.
-    const needsOwn = ({ recorded, sharesStart }: ScenarioOutline) => this.runner.warm && !recorded && !sharesStart;
+    const needsOwn = ({ recorded, sharesStart, isJob }: ScenarioOutline) =>
+      this.runner.warm && !recorded && !sharesStart && !isJob;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
       for (const group of groups) await this.search(group);
@@ -141,7 +142,8 @@ export class ScenarioSearch {
     if (pending.firstPass.size > 0) return;
     // Report actions that never succeeded. Skip this in a sharded run, where an action may succeed only in a race that another machine tests.
     for (const profiler of profilers)
-      if (!options.shard || profiler.profiles.size === 1) coverage.checkAnswers(profiler);
+      if (!profiler.outline.isJobPair && (!options.shard || profiler.profiles.size === 1))
+        coverage.checkAnswers(profiler);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
     const maxFurther = MAX_OPTIONAL_TESTS_PER_SCENARIO * (outlines[0]!.sharesStart ? outlines.length : 1);
     const isDefaultSpent = () =>
@@ -183,6 +185,8 @@ export class ScenarioSearch {
         if (this.isBudgetSpent()) return;
         this.showProgress("running sequential baselines");
         await profiler.profileAction(action).catch((error: unknown) => {
+          // The second job may crash its worker for lack of the data that the user prepared for the first.
+          if (error instanceof BaselineFailedError && outline.isJobPair && action !== outline.actions[0]) return;
           if (error instanceof NoResponseError) this.coverage.leaveOut(profiler, action, error.message);
           else if (error instanceof FlakyRunError) this.coverage.noteDrift(profiler, action, error);
           else throw error;
@@ -323,6 +327,7 @@ export class ScenarioSearch {
       if (!this.toleratedTargets.has(target)) tally.noteLimit({ property, message: sentences.join(" ") });
       this.toleratedTargets.add(target);
     } else if (await this.findings.addViolation(task.profiler, judged, violation, tally.schedules, repairWaitMs)) {
+      if (task.profiler.outline.isJobPair) this.jobs.pairs.noteFinding(task, judged);
       options.onConfirmed?.(this.findings.confirmed);
       // Stop at the first bug, unless asked to continue. A simulated crash or busy loop always ends the search, because most later runs would hit it too.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);

@@ -53,13 +53,25 @@ export interface Outcome {
   reusedKeys?: string[] | undefined;
   /** The stubbed hosts at which a repeated call counted once only because of its idempotency header. */
   assumedIdempotent?: string[] | undefined;
+  /** The endpoints that dropped a call, because they knew its key. */
+  deduplicatedCalls?: string[] | undefined;
   /** The conditions on which repeated calls counted once, such as `mail.example honours the key`. */
   conditions?: string[] | undefined;
   /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */
   redelivery?: RedeliveryResult | undefined;
+  overlap?: JobOverlap | undefined;
   idle?: IdleServiceSnapshots | undefined;
+}
+
+/** What became of a second job while the first was paused. */
+export interface JobOverlap {
+  /** False if its producer finished without adding it to the queue. */
+  isSecondQueued: boolean;
+  isSecondTaken: boolean;
+  /** Whether a job may still have been waiting when the run ended. */
+  mayHaveOpenJob: boolean;
 }
 
 /** Describes a job that an action enqueued, and that a worker dequeued. */

@@ -24,7 +24,7 @@ const MAX_LOCK_RETRIES = 40;
 const POLL_INTERVAL_MS = 5;
 
 /** The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling lock expiry. */
-interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
+export interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
   duringPause: ProxiedCommand[] | undefined;
   waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
   nextPause(): Promise<void>;
@@ -45,6 +45,7 @@ export interface RecordedJob {
 export class JobDeliveryController implements JobDelivery {
   /** The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue the jobs. */
   recordedJob: RecordedJob | undefined;
+  runsProducer = false;
   readonly completion: JobCompletionDetector;
   private readonly parts: TestbedDependencies;
   private readonly testbed: JobDeliveryDependencies;
@@ -64,6 +65,11 @@ export class JobDeliveryController implements JobDelivery {
   /** Whether every worker that is running the job, except a paused one, has sent the job's final command. */
   get haveEnded(): boolean {
     return this.recordedJob?.ending !== undefined && this.countFinalCommands() >= this.expectedFinalCommands;
+  }
+
+  /** Says how many jobs must have sent their final command in this test run, before a wait for them may end early. */
+  expectEndings(count: number): void {
+    this.expectedFinalCommands = count;
   }
 
   private countFinalCommands(): number {
@@ -96,6 +102,11 @@ export class JobDeliveryController implements JobDelivery {
     start: () => Promise<Answer>,
     answerMs = BLOCKED_THRESHOLD_MS / 2,
   ): Promise<{ answer: Answer; added?: QueuedJob }> {
+    if (this.recordedJob && this.runsProducer) {
+      this.expectedFinalCommands = this.countFinalCommands() + 1;
+      const readAdded = await this.beginAdding();
+      return { answer: await start(), added: await readAdded() };
+    }
     if (this.recordedJob) {
       this.expectedFinalCommands = 1;
       await this.holdWorkers();
@@ -119,7 +130,12 @@ export class JobDeliveryController implements JobDelivery {
   }
 
   /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
-  async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
+  async offer(
+    job: QueuedJob,
+    delivery: "first" | "second",
+    withinMs: number,
+    { label = `the job${delivery === "second" ? " again" : ""}`, staysHeld = false } = {},
+  ): Promise<string[]> {
     const { traffic } = this.parts;
     const workers = this.parts.processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
@@ -128,13 +144,9 @@ export class JobDeliveryController implements JobDelivery {
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();
       if (sources.length > 0) {
-        traffic.addTimelineEntry(
-          workers.length === 1 ? workers[0]! : "workers",
-          "life",
-          `takes the job${delivery === "second" ? " again" : ""}`,
-        );
+        traffic.addTimelineEntry(workers.length === 1 ? workers[0]! : "workers", "life", `takes ${label}`);
         traffic.isStarting = false;
-        traffic.gate.open(workers);
+        if (!staysHeld) traffic.gate.open(workers);
         return sources;
       }
       if (passNext) passNext();
@@ -144,13 +156,16 @@ export class JobDeliveryController implements JobDelivery {
   }
 
   /** Lets a worker dequeue the job from the queue that an earlier run identified. Resolves with false if no job was enqueued, or no worker took it. */
-  private async offerKnown(
+  async offerKnown(
     added: QueuedJob | undefined,
     { sources, waitedMs }: DequeuedJob,
     delivery: "first" | "second",
+    staysHeld = false,
   ): Promise<boolean> {
     if (!added?.names.some((name) => sources.includes(name))) return false;
-    return (await this.offer(added.narrowTo(sources), delivery, toDequeueTimeoutMs(waitedMs))).length > 0;
+    return (
+      (await this.offer(added.narrowTo(sources), delivery, toDequeueTimeoutMs(waitedMs), { staysHeld })).length > 0
+    );
   }
 
   /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
@@ -188,6 +203,14 @@ export class JobDeliveryController implements JobDelivery {
       if (await processes.isIdle()) idleForMs += POLL_INTERVAL_MS;
   }
 
+  /** Waits until a job is paused, or has sent its last own command. @param sentBefore the number of commands before that job */
+  async awaitLastStep(sentBefore: number): Promise<void> {
+    const { commands, pauses } = this.parts.traffic.log;
+    await this.awaitStep(
+      () => pauses.length > 0 || commands.slice(sentBefore).some(({ kind }) => kind === this.recordedJob!.lastStep),
+    );
+  }
+
   async discover(start: () => Promise<Answer>): ReturnType<JobDelivery["discover"]> {
     const { traffic, backgroundWindowMs, effects } = this.parts;
     const { recordedJob } = this;
@@ -220,12 +243,11 @@ export class JobDeliveryController implements JobDelivery {
     job: facts,
   }: TimedAction): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
     const { answer, added } = await this.enqueue(start, answerMs + BLOCKED_THRESHOLD_MS / 2);
+    const sentBefore = this.parts.traffic.log.commands.length;
     const isTaken = await this.offerKnown(added, facts!, "first");
     this.takenMs = this.parts.traffic.nowMs();
     await this.freeWorkers();
-    const { commands, pauses } = this.parts.traffic.log;
-    if (isTaken)
-      await this.awaitStep(() => pauses.length > 0 || commands.some(({ kind }) => kind === this.recordedJob!.lastStep));
+    if (isTaken) await this.awaitLastStep(sentBefore);
     return { answer, job: isTaken ? added!.narrowTo(facts!.sources) : undefined };
   }
 
@@ -292,9 +314,13 @@ export class JobDeliveryController implements JobDelivery {
       pause!.kill();
     } else pause?.release();
     await secondRun;
-    for (let tries = 0; !hasEnded && tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
+    if (!hasEnded) await this.awaitLockRetries();
     if (!isTaken) return requeued ? "not taken" : "locked";
     return hasEnded ? "ended" : "waited";
+  }
+
+  async awaitLockRetries(): Promise<void> {
+    for (let tries = 0; tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
   }
 
   /** Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying would seem to have skipped the job. */

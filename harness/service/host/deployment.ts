@@ -23,6 +23,7 @@ import { type AppPlan, roleOf } from "../plan.ts";
 import type { StubRouter } from "../providers/stub-router.ts";
 import type { LoadedScenario } from "../scenario/load.ts";
 import { ScenarioExecutor } from "../scenario/player.ts";
+import { PRODUCER } from "../scenario/trial.ts";
 import type { Environment } from "../shell.ts";
 import { Instruments } from "./instruments.ts";
 import { JobSideEffectLog } from "./job-effects.ts";
@@ -30,7 +31,7 @@ import type { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
 import { RealTimeTestbed } from "./testbed.ts";
-import { TrafficProxy } from "./traffic.ts";
+import { type SendingProcess, TrafficProxy } from "./traffic.ts";
 import { UserChecks } from "./user-checks.ts";
 
 /** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */
@@ -90,6 +91,7 @@ export class Deployment {
   readonly outside: StubRouter;
   private readonly instruments: Instruments;
   private readonly logins = new Logins();
+  private producerEnvironment: Promise<Environment> | undefined;
   private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
   /** Starts Redis and PostgreSQL. The user's service starts later, in `startService`. */
@@ -198,6 +200,16 @@ export class Deployment {
     return { command: roleOf(plan, member.worker).command.map(fill), env: instruments.addHook(env) };
   }
 
+  /** The environment for a producer whose commands are recorded, and can be paused. */
+  makeProducerEnvironment(): Promise<Environment> {
+    const producer = { name: PRODUCER, group: PRODUCER, isUp: true, kill() {} };
+    // It keeps the name of the tests, because a connection to a hard-coded port would otherwise be taken for a worker's.
+    this.producerEnvironment ??= this.openServers(producer).then((own) =>
+      this.makeTestEnvironment({ ...own, ...sourceEnvironment(this.id, TESTS_PROCESS_NAME) }),
+    );
+    return this.producerEnvironment;
+  }
+
   /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */
   async makeTestEnvironment(variables: Environment = {}, accept = this.acceptFromTests): Promise<Environment> {
     const { plan, environment } = this.surroundings;
@@ -209,7 +221,7 @@ export class Deployment {
   }
 
   /** Opens separate Redis and PostgreSQL ports for one process, so that its commands can be attributed to it. */
-  private async openServers(member: ServiceProcess | undefined): Promise<Environment> {
+  private async openServers(member: (SendingProcess & { worker?: number }) | undefined): Promise<Environment> {
     const redisPort = await this.serveRedis(() => member);
     const effectsUrl = this.effects.findUrl(member?.worker ?? 0);
     const postgresPort = await this.surroundings.gateway?.listen(this.toPostgres(member));
@@ -224,7 +236,7 @@ export class Deployment {
   }
 
   private async serveRedis(
-    findSender: (socket: Socket) => ServiceProcess | undefined,
+    findSender: (socket: Socket) => SendingProcess | undefined,
     wantedPort?: number,
   ): Promise<number> {
     const server = this.ports.dial(this.redis.port, this.redis.host);
@@ -242,7 +254,7 @@ export class Deployment {
     return port;
   }
 
-  private toPostgres(member: ServiceProcess | undefined): ConnectionAcceptor {
+  private toPostgres(member: SendingProcess | undefined): ConnectionAcceptor {
     const connect = (client: ByteConnection, logins: LoginResolver) =>
       this.surroundings.gateway!.server.acceptWith(logins, client);
     if (!member) return (client) => this.acceptFromTests((logins) => connect(client, logins));

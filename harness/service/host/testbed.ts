@@ -6,8 +6,9 @@ import { isQueueCommand, mayAcquireRedisLock } from "../queues/job-commands.ts";
 import { hasRole } from "../queues/queues.ts";
 import type { SendRequest } from "../scenario/client.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TimedAction } from "../scenario/testbed.ts";
-import { LONG_PAUSE } from "../scenario/trial.ts";
+import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
 import { JobDeliveryController } from "./deliveries.ts";
+import { JobOverlapper } from "./job-overlap.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
@@ -147,6 +148,10 @@ export class RealTimeTestbed implements Testbed {
     });
     if (answers.length === 1) answers.push(second.start());
     return await Promise.all(answers);
+  }
+
+  overlapJobs(first: TimedAction, second: TimedAction, mode: Mode): ReturnType<JobOverlapper["play"]> {
+    return new JobOverlapper(this.parts, this, this.deliveries).play(first, second, mode);
   }
 
   /**

@@ -163,6 +163,10 @@ export class TrafficProxy {
     return false;
   }
 
+  get hasPausedCommand(): boolean {
+    return [...this.connections].some(({ isPaused }) => isPaused);
+  }
+
   /** Whether the service sends this kind of command even without a request or job. */
   isBackgroundKind(kind: string): boolean {
     return this.idleKinds.includes(kind) || this.routineKinds.has(kind);

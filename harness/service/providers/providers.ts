@@ -19,7 +19,7 @@ import {
 
 /** One way in which a provider recognizes a repeated call. */
 export interface KeyRule {
-  /** The paths that support the key. By default, all do. */
+  /** The paths that support the key. By default, all do. It must not match a version, which is a wildcard in a call's name. */
   paths?: RegExp;
   read(call: ReceivedCall): unknown;
   /** The fix for a repeated call, as a sentence. */
@@ -97,7 +97,7 @@ export const PROVIDERS: readonly Provider[] = [
     hosts: /^api\.stripe\.com$/,
     keys: [
       {
-        paths: /^\/v1\/billing\/meter_events$/,
+        paths: /\/billing\/meter_events$/,
         read: (call) => readFields(call).identifier,
         advice: 'Give each meter event an `identifier` that names the work, and treat "already exists" as success.',
         rejectRepeat(call, first) {
@@ -169,7 +169,7 @@ export const PROVIDERS: readonly Provider[] = [
     mailHosts: ["smtp-relay.brevo.com"],
     keys: [
       {
-        paths: /^\/v3\/smtp\/email$/,
+        paths: /\/smtp\/email$/,
         read(call) {
           const headers = Object(readFields(call).headers);
           return headers.idempotencyKey ?? headers["Idempotency-Key"];

@@ -6,8 +6,9 @@ import { readBody, readContent, readFields } from "./calls.ts";
 
 const md5 = (text: string): string => createHash("md5").update(text).digest("hex");
 
-/** A message id of 32 hex digits. It depends only on the content, so that stored copies are equal between runs, and differ between jobs. */
-export const makeId = (call: ReceivedCall, index = 0): string => md5(JSON.stringify([readContent(call), index]));
+/** A message id of 32 hex digits. It depends only on the content and key, so that stored copies are equal between runs, and differ between jobs. */
+export const makeId = (call: ReceivedCall, index = 0): string =>
+  md5(JSON.stringify([readContent(call), call.headers["idempotency-key"], index]));
 
 export const makeUuid = (call: ReceivedCall, index = 0): string =>
   makeId(call, index).replace(/(.{8})(.{4}).(.{3}).(.{3})/, "$1-$2-4$3-8$4-");

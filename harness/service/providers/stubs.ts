@@ -138,7 +138,10 @@ export class Stubs {
 
   private findKey(call: ReceivedCall, hostname: string, stub: ProviderOptions): IdempotencyKey | undefined {
     if (this.isRecordingTests) return undefined;
-    return findIdempotencyKey(call, hostname, stub) ?? (this.hasDefaults ? findImplicitKey(call) : undefined);
+    const key = findIdempotencyKey(call, hostname, stub);
+    if (!this.hasDefaults) return key;
+    // A reused key fails a job. An unknown host may scope its keys to an endpoint, so a key on two of them must not.
+    return key?.isAssumed ? { ...key, id: `${formatRoute(call)} ${key.id}` } : (key ?? findImplicitKey(call));
   }
 
   /** Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its response or are rejected. */
@@ -185,6 +188,11 @@ export class Stubs {
   listAssumedIdempotent(): string[] {
     const assumed = this.listDuplicates().filter(({ key }) => key.isAssumed);
     return [...new Set(assumed.map(({ call }) => this.mailHosts.get(call) ?? new URL(call.url).host))];
+  }
+
+  /** The endpoints that have dropped a call, because they knew its key. */
+  listDeduplicatedCalls(): string[] {
+    return this.listDuplicates().flatMap(({ call, key }) => (key.overwrites ? [] : formatRoute(call)));
   }
 
   /** The conditions on which repeated calls have counted once. */

@@ -115,6 +115,7 @@ export class ScenarioExecutor {
       tables,
       reusedKeys: this.stubs.listReusedKeys(),
       assumedIdempotent: this.stubs.listAssumedIdempotent(),
+      deduplicatedCalls: this.stubs.listDeduplicatedCalls(),
       conditions: this.stubs.listConditions(),
       clock: { fromMs: this.testbed.startedAtMs, untilMs: Date.now() },
       tookMs: this.testbed.nowMs(),

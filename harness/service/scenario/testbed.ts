@@ -1,4 +1,4 @@
-import type { Answer, Catalog, DequeuedJob, RedeliveryResult, Tables } from "../data/outcome.ts";
+import type { Answer, Catalog, DequeuedJob, JobOverlap, RedeliveryResult, Tables } from "../data/outcome.ts";
 import type { SendRequest } from "./client.ts";
 import type { Mode } from "./trial.ts";
 
@@ -62,10 +62,18 @@ export interface Testbed {
   readCatalog(): Promise<Catalog>;
   /** Controls which worker gets a job, and when. Absent in simulations, and if the service has no separate worker processes. */
   readonly jobs?: JobDelivery | undefined;
+  /** Runs the second action and its job while the first action or its job is paused. Absent in simulations. */
+  overlapJobs?(
+    first: TimedAction,
+    second: TimedAction,
+    mode: Mode,
+  ): Promise<{ answers: Answer[]; overlap: JobOverlap }>;
 }
 
 /** Decides when the workers get the job that an action adds, and which of them gets it. */
 export interface JobDelivery {
+  /** True if the actions run the job's producer. Otherwise a test of jobs restores a copy of the job. */
+  runsProducer: boolean;
   /** Finds out whether a request enqueues a job: sends it while the workers are paused, then resumes them and watches whether one dequeues anything. */
   discover(start: () => Promise<Answer>): Promise<{ answer: Answer; answeredMs: number; job: DequeuedJob | undefined }>;
   /** Runs the action with the workers paused, and resolves when one of them has taken its job. */

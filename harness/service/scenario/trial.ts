@@ -27,6 +27,14 @@ const TRIAL_MODES = {
   "redelivered-late": "redelivered-late",
   /** A worker runs a job before the request that enqueued it has finished, because that request is paused. */
   overtaken: "overtaken",
+  /** Two different jobs run sequentially, to see whether the second is taken for a repeat of the first. */
+  "consecutive-jobs": "consecutive-jobs",
+  /** A second worker runs a different job while the first job or its producer is paused. */
+  "overlapping-jobs": "overlapping-jobs",
+  /** The worker whose job is paused gets a different job, if it takes several at a time. */
+  "jobs-in-one-worker": "jobs-in-one-worker",
+  /** Two jobs are added before either does anything, and then run sequentially. */
+  "queued-together": "queued-together",
   /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
   serial: "serial",
   /** The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results for runs with faults. */
@@ -71,6 +79,8 @@ export interface ScenarioOutline {
   comparedKeys?: readonly string[] | undefined;
   /** True if the scenario tests a queue job from `--start` or `--bullmq` instead of an HTTP request. Its only action enqueues that job. */
   isJob?: boolean | undefined;
+  /** True in a test of jobs if the scenario's two actions run the producer, each for a different job. */
+  isJobPair?: boolean | undefined;
   /** Present if the action was recorded from the user's tests. */
   recorded?: RecordedRequestInfo | undefined;
 }
@@ -84,6 +94,10 @@ export interface RecordedRequestInfo {
   origin?: string | undefined;
 }
 
+/** The scenario with two different jobs, and the name under which their producer's commands are recorded. */
+export const JOB_PAIR_SCENARIO = "two jobs";
+export const PRODUCER = "producer";
+
 export const PAUSE = "delay-request";
 /** The name of the fault that pauses a real process until its Redis locks have expired. */
 export const LONG_PAUSE = "worker-stop";
@@ -91,6 +105,9 @@ export const LONG_PAUSE = "worker-stop";
 export const testsClientRetry = ({ mode }: ScenarioTrial): boolean => mode === "retried" || mode === "refused";
 
 export const isRedelivered = ({ mode }: Pick<ScenarioTrial, "mode">): boolean => mode.startsWith("redelivered");
+
+export const overlapsJobs = ({ mode }: Pick<ScenarioTrial, "mode">): boolean =>
+  mode === "overlapping-jobs" || mode === "jobs-in-one-worker" || mode === "queued-together";
 
 /** The report's name for the job that an action enqueues. */
 export const formatJobLabel = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
@@ -144,6 +161,8 @@ export function formatTestCaseName(
     "redelivered-afterwards": " again afterwards",
     "redelivered-late": " again after its lease",
     overtaken: " overtaken by its job",
+    "consecutive-jobs": " in sequence",
+    "jobs-in-one-worker": " in one worker",
   };
   return prefixWithScenarioName(scenario, (subject ?? actions.toSorted().join(" and ")) + (endings[mode] ?? ""));
 }

@@ -7,7 +7,6 @@ import { SENDMAIL_REFUSAL } from "../../../core/own-servers/sendmail.ts";
 import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
-import { describeReusedKey } from "../../../service/providers/idempotency-keys.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
 import { hasJobIn, listBullQueues, readFailure } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
@@ -19,6 +18,9 @@ export class UntestableJob extends UsageError {}
 
 /** Thrown if the job fails without any fault, so that no other test of it may pass either. */
 export class FailingJob extends UntestableJob {}
+
+/** Thrown if the job sends one idempotency key with two different calls. That is a defect, and not a problem with the setup. */
+export class KeyReusingJob extends FailingJob {}
 
 /** Celery stores no failure unless it has a result backend, so only its log shows one. */
 const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
@@ -104,6 +106,11 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
 
   return async () => {
     deployment.onOutput = undefined;
+    const [reused] = stubs.hasDefaults ? stubs.listReusedKeys() : [];
+    if (reused)
+      throw new KeyReusingJob(
+        `One job sent the same idempotency key twice with different content, so ${reused} was rejected.`,
+      );
     const [failure, refusal] = [await findFailure(), explainRefusals(deployment, refusalsBefore)];
     if (!failure && refusal) throw new FailingJob(refusal);
     if (!failure) return;
@@ -111,7 +118,6 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
     const advice =
       refusal ??
-      stubs.listReusedKeys().map(describeReusedKey)[0] ??
       (call
         ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
         : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);

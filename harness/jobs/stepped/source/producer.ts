@@ -1,5 +1,6 @@
 // Enqueues one job, by running the user's `--start` command or by adding it to the `--bullmq` queue.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../../core/errors.ts";
 import { listRedisDatabases } from "../../../core/own-servers/addresses.ts";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
@@ -11,15 +12,41 @@ import { REDELIVERED_ID } from "../../../service/plan.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../../service/queues/bullmq-queue.ts";
 import { chooseJobOptions } from "../../../service/queues/job-options.ts";
+import { PRODUCER } from "../../../service/scenario/trial.ts";
 import { quotedLines, runCommand } from "../../../service/shell.ts";
 
 const ADD_TIMEOUT_MS = 60_000;
 
-/** Enqueues one job with the given id. @throws UsageError if the user's producer command fails */
-export async function addJob(deployment: Deployment, number = REDELIVERED_ID): Promise<void> {
+/** A producer that is known never to exit has finished once it has sent no command for this long. */
+const LINGERING_PRODUCER_IDLE_MS = 700;
+const POLL_INTERVAL_MS = 50;
+
+const lingeringProducers = new WeakSet<Deployment>();
+
+/** Resolves when the producer has been silent for too long. Many scripts never close their queue connection, and so never exit. */
+async function awaitSilence(deployment: Deployment, signal: AbortSignal): Promise<void> {
+  const { traffic } = deployment;
+  const countSent = () => traffic.log.commands.filter(({ sender }) => sender === PRODUCER).length;
+  const before = countSent();
+  const findLimitMs = () =>
+    measureSlowdown() *
+    (lingeringProducers.has(deployment) && countSent() > before ? LINGERING_PRODUCER_IDLE_MS : STAYS_AFTER_MS);
+  for (let [silentMs, sent] = [0, before]; silentMs < findLimitMs(); sent = countSent()) {
+    await sleep(POLL_INTERVAL_MS, undefined, { signal });
+    silentMs = countSent() > sent || traffic.hasPausedCommand ? 0 : silentMs + POLL_INTERVAL_MS;
+  }
+  lingeringProducers.add(deployment);
+}
+
+/**
+ * Enqueues one job with the given id.
+ * @param isRecorded whether the commands of `--start` are recorded, so that they can be paused
+ * @throws UsageError if the user's producer command fails
+ */
+export async function addJob(deployment: Deployment, number = REDELIVERED_ID, isRecorded = false): Promise<void> {
   const { plan, cwd, supervisor, onLine } = deployment.options;
   const { work, seed } = plan;
-  const env = await deployment.makeTestEnvironment();
+  const env = await (isRecorded ? deployment.makeProducerEnvironment() : deployment.makeTestEnvironment());
   const id = String(number);
   if (work.from === "bullmq") {
     const { port, host } = deployment.redis;
@@ -33,17 +60,19 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID): P
     );
     await queue.add(JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }))).finally(queue.close);
   } else if ("command" in work) {
-    // Many producer scripts never close their queue connection and so never exit. Stop them after a timeout.
-    const signal = AbortSignal.any([
-      deployment.signal,
-      AbortSignal.timeout(Math.ceil(STAYS_AFTER_MS * measureSlowdown())),
-    ]);
+    const stop = new AbortController();
+    const signal = AbortSignal.any([deployment.signal, stop.signal]);
+    awaitSilence(deployment, signal).then(
+      () => stop.abort(),
+      () => {},
+    );
     const command = work.command.replaceAll("{id}", id);
     const { failure, wasEnded, lastLines } = await runCommand(
       command,
       { supervisor, cwd, env },
       { signal, onLine: (line) => onLine?.("start", line) },
     );
+    stop.abort();
     if (failure !== undefined && !wasEnded)
       throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
   }

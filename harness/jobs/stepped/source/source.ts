@@ -1,7 +1,7 @@
 // Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run re-enqueues the data that it stored.
 
 import type { Redis } from "ioredis";
-import type { UsageError } from "../../../core/errors.ts";
+import { UsageError } from "../../../core/errors.ts";
 import { importTypeScript } from "../../../core/load-module.ts";
 import type { ActionSource } from "../../../races/real/runner.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
@@ -11,7 +11,7 @@ import type { Checkpoint } from "../../../service/data/data.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
-import { type AppPlan, formatCheckFlag } from "../../../service/plan.ts";
+import { type AppPlan, formatCheckFlag, JOB_PAIR_IDS } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/calls.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
 import {
@@ -23,7 +23,7 @@ import {
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
-import type { ScenarioOutline } from "../../../service/scenario/trial.ts";
+import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenario/trial.ts";
 import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
 import { captureFollowUp, listFinishedFollowUps } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
@@ -31,6 +31,7 @@ import { addJob } from "./producer.ts";
 
 export const JOB_SCENARIO_NAME = "default";
 const JOB_ACTION_NAME = "job";
+const nameJob = (id: number): string => `job ${id}`;
 /** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
 const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
@@ -54,6 +55,8 @@ export class JobSource implements ActionSource {
   summary: JobSummary | undefined;
   /** The scenarios that redeliver this job's follow-up jobs. Each is named by the start of its queue's keys. */
   followUps: string[] = [];
+  /** Whether `outlines` gets the scenario with two different jobs. */
+  private readonly hasPair: boolean;
   private readonly name: string;
   private readonly additions: Omit<LoadedScenario, "actions">;
   private readonly hasChecks: boolean;
@@ -75,7 +78,8 @@ export class JobSource implements ActionSource {
 
   private constructor(additions: JobSource["additions"], name: string, hasChecks: boolean) {
     this.hasChecks = hasChecks;
-    this.name = name;
+    this.hasPair = name === JOB_PAIR_SCENARIO;
+    this.name = this.hasPair ? JOB_SCENARIO_NAME : name;
     this.additions = additions;
   }
 
@@ -95,7 +99,8 @@ export class JobSource implements ActionSource {
 
   async load(): Promise<LoadedScenario> {
     // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
-    const actions = { [JOB_ACTION_NAME]: async () => new Response() };
+    const ofPair = JOB_PAIR_IDS.map((id) => [nameJob(id), () => this.runProducer(id)]);
+    const actions = { [JOB_ACTION_NAME]: async () => new Response(), ...Object.fromEntries(ofPair) };
     return { ...this.additions, actions, ...(this.hasChecks && { observe: () => this.readChecks() }) };
   }
 
@@ -105,6 +110,17 @@ export class JobSource implements ActionSource {
     const failure = await checks.runCommand(options.plan.effects ? await effects.list() : []);
     const hasLine = checks.takeFailures().length > 0;
     return { "--check": failure ? "fails" : "passes", "--never": hasLine ? "matches a line" : "matches no line" };
+  }
+
+  /** A producer that fails has reported its failure, so its job counts as rejected, like a request with status 409. */
+  private async runProducer(id: number): Promise<Response> {
+    try {
+      await addJob(this.deployment!, id, true);
+      return new Response();
+    } catch (error) {
+      if (!(error instanceof UsageError) || error.code !== "START_FAILED") throw error;
+      return new Response(null, { status: 409 });
+    }
   }
 
   /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
@@ -165,6 +181,8 @@ export class JobSource implements ActionSource {
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
       this.outlines = [await this.describeOutline(deployment, facts, written)];
       const { ignore } = this.outlines[0]!;
+      const pair = { name: JOB_PAIR_SCENARIO, actions: JOB_PAIR_IDS.map(nameJob), isJobPair: true };
+      if (this.hasPair) this.outlines.push({ ...this.outlines[0]!, ...pair });
       this.summary = {
         ...written.summary,
         data: written.summary.data.filter((name) => !ignore.includes(name)),
@@ -183,7 +201,10 @@ export class JobSource implements ActionSource {
     deployment.checks.takeFailures();
     // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
-    return new Map([[this.name, { ...checkpoint, spared }]]);
+    return new Map([
+      [this.name, { ...checkpoint, spared }],
+      [JOB_PAIR_SCENARIO, { ...started, spared }],
+    ]);
   }
 
   /** A worker that cannot reach its store often exits or takes no job. The store is then the better explanation. */

@@ -1,0 +1,90 @@
+// Tests two different jobs: one after the other, and the second at each step of the first and of its producer.
+import { isQueueCommand } from "../../service/queues/job-commands.ts";
+import { PAUSE, PRODUCER } from "../../service/scenario/trial.ts";
+import { listJobRequestRaces } from "./job-schedules.ts";
+import type { JudgedRun } from "./judge-run.ts";
+import type { ActionProfile, Command, Profiler } from "./profiler.ts";
+import { canPauseBeforeCommit, makeTask, type SearchTask, sampleRepeats } from "./schedules.ts";
+
+/** What the test of two jobs did, for its row in the report. */
+export interface JobPairOutcome {
+  /** How many pauses took place. */
+  steps: number;
+  /** What went wrong in the last run that differed from the sequential ones. The search decides whether that is confirmed. */
+  harm?: string;
+  /** Why a second job proves nothing. */
+  obstacle?: string;
+}
+
+const SECOND_JOB_WITHOUT_EFFECT = "job 2 does nothing, so add the data that it needs";
+
+/** Whether the second job does its work when it runs alone. It may lack a row that the user prepared only for the first. */
+function doesWork(first: ActionProfile, second: ActionProfile | undefined): boolean {
+  const hasWrite = ({ steps }: ActionProfile, isCall: boolean) =>
+    steps.some(({ isWrite, sql, words }) => isWrite && (!isCall || (sql === undefined && words === undefined)));
+  return second?.hasEffect === true && [true, false].every((one) => !hasWrite(first, one) || hasWrite(second, one));
+}
+
+export class JobPairTester {
+  private readonly outcome: JobPairOutcome;
+  private hasFailed = false;
+  private takesOneJobAtATime = false;
+
+  constructor(outcome: JobPairOutcome) {
+    this.outcome = outcome;
+  }
+
+  listTasks(profiler: Profiler): SearchTask[] {
+    const { actions } = profiler.outline;
+    const [first, second] = actions.map((action) => profiler.profiles.get(action));
+    if (!first) return [];
+    const { commands, steps, timing } = first;
+    const early = listJobRequestRaces(profiler, actions[0]!).map((task) => ({ ...task, phase: "faults" as const }));
+    if (!doesWork(first, second)) {
+      this.outcome.obstacle = SECOND_JOB_WITHOUT_EFFECT;
+      return early;
+    }
+    const pauseAt = (mode: "overlapping-jobs" | "jobs-in-one-worker", points: readonly Command[], isInside?: true) =>
+      sampleRepeats(points).map(({ at }) =>
+        makeTask(profiler, "faults", mode, actions, [{ name: PAUSE, at, ms: 0, ...(isInside && { isInside }) }]),
+      );
+    const ofProducer = commands.filter(({ at }) => at.process === PRODUCER);
+    const firstOwn = ofProducer.findIndex((command) => !isQueueCommand(command, timing.job!));
+    // A producer may drop a job while another is active, which lasts until the acknowledgement.
+    const acknowledgement = commands
+      .slice(commands.indexOf(steps.at(-1)!) + 1)
+      .find(({ at, isWrite, kind }) => at.process !== PRODUCER && isWrite && !profiler.backgroundKinds.has(kind));
+    const ofJob = [...steps.slice(1), ...(acknowledgement && ofProducer.length > 0 ? [acknowledgement] : [])];
+    return [
+      ...early,
+      makeTask(profiler, "faults", "consecutive-jobs", actions),
+      // A pause before the first step makes the jobs sequential, so it serves only a job that has no other.
+      ...pauseAt("overlapping-jobs", ofJob.length > 0 ? ofJob : steps),
+      ...pauseAt("overlapping-jobs", steps.filter(canPauseBeforeCommit), true),
+      ...pauseAt(
+        "overlapping-jobs",
+        firstOwn < 0 ? [] : ofProducer.slice(firstOwn + 1).filter(({ isWrite }) => isWrite),
+      ),
+      ...pauseAt("jobs-in-one-worker", steps),
+    ];
+  }
+
+  /** After one finding, the remaining pauses would only show it again. */
+  isRedundant({ trial }: SearchTask): boolean {
+    return this.hasFailed || (trial.mode === "jobs-in-one-worker" && this.takesOneJobAtATime);
+  }
+
+  noteOutcome({ trial }: SearchTask, { run }: JudgedRun): void {
+    if (run.struck.length === 0) return;
+    if (trial.mode === "jobs-in-one-worker") this.takesOneJobAtATime = run.outcome?.overlap?.isSecondTaken === false;
+    else if (trial.mode === "overlapping-jobs") this.outcome.steps += 1;
+  }
+
+  noteFinding({ trial: { mode } }: SearchTask, { ruling }: JudgedRun): void {
+    const isLost = ruling?.nearest.data.every(({ isExtra }) => !isExtra);
+    this.hasFailed = true;
+    if (mode === "overtaken") this.outcome.harm = "runs before its data exists";
+    else if (mode === "consecutive-jobs") this.outcome.harm = "taken for a repeat";
+    else this.outcome.harm = isLost ? "lost" : "wrong result";
+  }
+}

@@ -1,0 +1,105 @@
+// Runs a second, different job while the first job, or its producer, is paused at one of its commands.
+
+import { listKeyCopies } from "../../redis/key-copies.ts";
+import { measureSlowdown } from "../clock.ts";
+import type { Answer, DequeuedJob, JobOverlap } from "../data/outcome.ts";
+import { hasRole } from "../queues/queues.ts";
+import type { TimedAction } from "../scenario/testbed.ts";
+import type { Mode } from "../scenario/trial.ts";
+import type { JobDeliveryController, JobDeliveryDependencies } from "./deliveries.ts";
+import type { TestbedDependencies } from "./testbed-parts.ts";
+
+/** How long the second job is offered. A global limit, or a worker that is busy, may rightly keep it waiting. */
+const OFFER_MS = { second: 2_000, first: 300 };
+/** Added to a producer's usual duration, after which it is assumed to wait for the paused job. */
+const PRODUCER_MARGIN_MS = 1_000;
+
+export class JobOverlapper {
+  private readonly parts: TestbedDependencies;
+  private readonly testbed: JobDeliveryDependencies;
+  private readonly deliveries: JobDeliveryController;
+
+  constructor(parts: TestbedDependencies, testbed: JobDeliveryDependencies, deliveries: JobDeliveryController) {
+    this.parts = parts;
+    this.testbed = testbed;
+    this.deliveries = deliveries;
+  }
+
+  /**
+   * In the mode `queued-together`, the first job is held before it has done anything. That run is sequential, with both producers ahead
+   * of both jobs.
+   */
+  async play(first: TimedAction, second: TimedAction, mode: Mode): Promise<{ answers: Answer[]; overlap: JobOverlap }> {
+    const { testbed, deliveries } = this;
+    const { traffic, processes } = this.parts;
+    const job = first.job!;
+    const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
+    let answers: Answer[] = [];
+    await testbed.withFaults(async () => {
+      const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
+      const adding = await this.startFirst(first, mode);
+      const pause = traffic.log.pauses.shift();
+      traffic.endFaults();
+      // This test is about the order of commands, so the paused job's locks must not expire.
+      const thaw = await testbed.freezeLeases();
+      const readAdded = await deliveries.beginAdding();
+      const addingSecond = second.start();
+      const answerMs = second.answerMs + PRODUCER_MARGIN_MS * measureSlowdown();
+      if ((await testbed.waitForRival(addingSecond, { answerMs, backgroundMs: 0 })) === "finished") {
+        const added = (await readAdded()).narrowTo(job.sources);
+        const worker = mode === "jobs-in-one-worker" ? "first" : "second";
+        const offerMs = OFFER_MS[worker] * measureSlowdown() + 3 * job.waitedMs;
+        const sentBefore = traffic.log.commands.length;
+        // In a single process, the second job needs its own column in the report's timeline.
+        if (worker === "first" || processes.workers.length === 1) traffic.lane = `${processes.workers[0]!.name}, job 2`;
+        overlap.isSecondQueued = added.names.some((name) => job.sources.includes(name));
+        overlap.isSecondTaken =
+          overlap.isSecondQueued && (await deliveries.offer(added, worker, offerMs, { label: "job 2" })).length > 0;
+        if (mode === "overlapping-jobs") await deliveries.freeWorkers();
+        if (overlap.isSecondTaken) await this.awaitSecond(second, sentBefore);
+        traffic.lane = undefined;
+      }
+      await thaw();
+      deliveries.expectEndings(2);
+      pause?.release();
+      traffic.gate.open();
+      answers = await Promise.all([adding.answer, addingSecond]);
+      await deliveries.completion.wait(job, job.idleMs! + job.waitedMs, seemsBusy);
+      await deliveries.awaitLockRetries();
+      overlap.mayHaveOpenJob = await this.mayHaveOpenJob(job);
+    });
+    return { answers, overlap };
+  }
+
+  /** Runs the first producer and its job up to the planned pause. */
+  private async startFirst(first: TimedAction, mode: Mode): Promise<{ answer: Promise<Answer> }> {
+    const { testbed, deliveries } = this;
+    const { pauses } = this.parts.traffic.log;
+    const paused = testbed.nextPause();
+    deliveries.expectEndings(1);
+    const readAdded = await deliveries.beginAdding();
+    const answer = first.start();
+    await Promise.race([answer, paused]);
+    if (pauses.length > 0) return { answer };
+    const isTaken = await deliveries.offerKnown(await readAdded(), first.job!, "first", mode === "queued-together");
+    if (!isTaken || mode === "queued-together") return { answer };
+    await deliveries.freeWorkers();
+    await deliveries.awaitLastStep(0);
+    await Promise.race([paused, testbed.waitForBackgroundWork(first.backgroundMs)]);
+    return { answer };
+  }
+
+  /** Waits until the second job has ended, or waits for something that the first one holds. */
+  private async awaitSecond({ backgroundMs }: TimedAction, sentBefore: number): Promise<void> {
+    const { testbed, deliveries } = this;
+    const running = deliveries.awaitLastStep(sentBefore).then(() => testbed.waitForBackgroundWork(backgroundMs));
+    await testbed.waitForRival(running, { answerMs: backgroundMs, backgroundMs });
+  }
+
+  /** False only if Redis shows that no job waits, now or for a later time. */
+  private async mayHaveOpenJob({ sources, tables }: DequeuedJob): Promise<boolean> {
+    const names = [...(await listKeyCopies(this.parts.data.redis)).values()].map(({ key }) => String(key));
+    const holdsJobs = (name: string) => hasRole("open", name) || (sources.includes(name) && !hasRole("noJobs", name));
+    return tables.length > 0 || names.some(holdsJobs);
+  }
+}

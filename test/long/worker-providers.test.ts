@@ -1,0 +1,74 @@
+// Mistakes with providers and with two different jobs, each with its fix.
+import { join } from "node:path";
+import { expect, test, vi } from "vitest";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { runWorkerTest } from "../support/run-worker-test.ts";
+
+vi.setConfig({ testTimeout: 900_000 });
+
+function runOrders(handler: string, fault: string, isFixed: boolean, ...more: string[]) {
+  const source = ["latest", "early"].includes(handler)
+    ? ["--start", `node orders.mjs ${handler} add {id}`]
+    : ["--bullmq", "orders"];
+  const options = [...source, "--only-faults", fault, "--env", `FIXED=${Number(isFixed)}`, ...more];
+  return runWorkerTest([...options, "--background-within", "1s"], `node orders.mjs ${handler}`);
+}
+
+test.each([
+  ["key", "second-job", "taken for a repeat", "Build the key"],
+  ["marker", "second-job", "taken for a repeat", "same marker (sent:undefined)"],
+  ["total", "second-job", "wrong result", "one atomic step"],
+  ["variable", "second-job", "wrong result", "local variables"],
+  ["latest", "second-job", "lost", "its own jobId"],
+  ["early", "second-job", "runs before its data exists", "Add the job after the commit"],
+  ["timestamp", "provider-reply-lost", "key reused", "Send the same content"],
+  ["rateLimit", "provider-error", "lost after 429", "Treat 429 like a 5xx"],
+  ["retries", "provider-error", "lost", "Throw when the call fails"],
+  ["list", "worker-kill", "repeated", "marker after each"],
+])("the worker %s fails under %s, and its fix passes", async (handler, fault, outcome, fix) => {
+  const broken = await runOrders(handler, fault, false);
+  expect([broken.exitCode, broken.rows], broken.text).toEqual([1, [`failed: ${outcome}`]]);
+  expect(broken.text).toContain(fix);
+  const fixed = await runOrders(handler, fault, true);
+  expect(fixed.exitCode, fixed.text).toBe(0);
+  expect(fixed.rows, fixed.text).toEqual([fault === "worker-kill" ? "not guaranteed: repeated" : "passed: once"]);
+});
+
+test.each([
+  ["stock", "second-job", "passed: once"],
+  ["concurrent", "worker-kill", "not guaranteed: repeated"],
+])("the correct worker %s passes under %s", async (handler, fault, row) => {
+  const { exitCode, rows, text } = await runOrders(handler, fault, true);
+  expect([exitCode, rows], text).toEqual([0, [row]]);
+});
+
+test("a retry that sends other content fails", async () => {
+  const { rows, text } = await runOrders("digest", "provider-error", false);
+  expect(rows, text).toEqual(["failed: wrong content"]);
+  expect(text).toContain('body.items: "none", expected "a"');
+});
+
+test("one key for two calls of a job fails without any fault", async () => {
+  const { exitCode, text } = await runOrders("copy", "provider-error", false);
+  expect(exitCode, text).toBe(1);
+  expect(text).toContain("reuses an idempotency key with other content without any fault");
+});
+
+test("a pass that needs an unknown host's keys has no tick", async () => {
+  const options = ["--bullmq", "mail", "--job-options", '{"attempts":2}', "--only-faults", "provider-reply-lost"];
+  const { exitCode, text } = await runWorkerTest(options, "node mailer.mjs plain key");
+  expect(exitCode, text).toBe(0);
+  expect(text).toContain("reply is lost once, if mail.example honours the key");
+  expect(text).toContain("1 of 1 situation, if mail.example honours the key.");
+  expect(text).not.toMatch(/✓ once|Assumed/);
+});
+
+test("a finding of two jobs can be replayed", async () => {
+  const { folder } = await runOrders("total", "second-job", false);
+  const replay = await startHarness(
+    ["replay", join(folder, "redeliver/counterexample.json"), "--out", folderForTest()],
+    "test/fixtures/jobs",
+  );
+  expect(replay.exitCode, replay.stdout).toBe(1);
+  expect(replay.stdout).toContain("When two different jobs overlapped");
+});
