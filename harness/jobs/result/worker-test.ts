@@ -148,7 +148,9 @@ function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situa
   const open = outcome.find((step) => step.outcome === "unknown");
   if (open?.isLoggedLate) return LOGGED_LATE_MESSAGE;
   const { fixedClockReason } = seen.crashSteps ?? {};
-  const clocks = fixedClockReason ? ` Holdfast could not advance the clocks, because ${fixedClockReason}.` : "";
+  const clocks = fixedClockReason
+    ? ` Holdfast could not advance the clocks, because ${fixedClockReason}.`
+    : " A run on a fast clock was inconclusive.";
   // Naming the faults keeps `--recover-within` from adding the timed trials.
   const faults =
     plan.workerFaults && !plan.given?.options.onlyFaults ? ` --only-faults ${WORKER_FAULTS.join(",")}` : "";
