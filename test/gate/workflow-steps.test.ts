@@ -72,6 +72,22 @@ test.each([
   },
 );
 
+test.each([
+  [0, 0],
+  [1, 1],
+  [2, 0],
+  [64, 1],
+])("a replay that exits with %d ends the gate's step with %d", async (code, expected) => {
+  const cwd = folderForTest();
+  mkdirSync(join(cwd, "counterexamples"));
+  writeFileSync(join(cwd, "counterexamples/found.json"), "");
+  const { steps } = parse(makeWorkflow([lock], readProject(cwd)).contents).jobs.gate;
+  const script = STUB + steps.find(({ name }) => name?.startsWith("Replay")).run;
+  expect((await execa("bash", ["-ec", script], { cwd, env: { CODE: `${code}` }, reject: false })).exitCode).toBe(
+    expected,
+  );
+});
+
 test("the CI workflow runs composer install in the base checkout when it compares a PHP lock", async () => {
   const cwd = folderForTest();
   mkdirSync(join(cwd, "base"));

@@ -118,7 +118,8 @@ function listGateSteps(subjects: readonly Subject[]): object[] {
     "status=0",
     "for file in counterexamples/*.json; do",
     '  [ -e "$file" ] || continue',
-    `  ${HARNESS} replay "$file" ${REPORTS} || status=1`,
+    "  # Exit code 2 only warns: after a fix, a saved schedule may no longer apply. The next step searches again.",
+    `  ${HARNESS} replay "$file" ${REPORTS} || [ "$?" = 2 ] || status=1`,
     "done",
     'exit "$status"',
   );
