@@ -104,7 +104,7 @@ const crashStepSchema = z.object({
   lacksStalledCheck: z.boolean().optional(),
   /** True if a known queue had already let go of the job when the fault hit. */
   wasAcknowledged: z.boolean().optional(),
-  /** How a Bull or BullMQ job ended. `retried`: it was completed after a failed attempt. */
+  /** How a job of a known queue ended. `retried`: it was completed after a failed attempt. */
   ending: z.object({ state: z.enum(["completed", "retried", "failed"]), error: z.string().optional() }).optional(),
 });
 export type CrashStep = z.infer<typeof crashStepSchema>;

@@ -4,6 +4,7 @@ import { relative, resolve } from "node:path";
 import type { StagedFault } from "../../jobs/result/worker-findings.ts";
 import { isRequired, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
+import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
 import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
@@ -110,6 +111,7 @@ async function injectFaults(
     seen.leftOut.push("--check while one job is stepped (it fails after that job, even without a fault)");
   const { effects } = prepared.job.recording.finished;
   seen.library = prepared.job.recording.library?.name;
+  seen.leftOut.unshift(...describeDelayedJobs(prepared.job.recording));
   if (effects.length > MAX_FAULTED_CALLS && seen.job?.calls.length)
     seen.leftOut.push(`provider faults after the job's first ${MAX_FAULTED_CALLS} calls`);
   for (const fault of faults) {

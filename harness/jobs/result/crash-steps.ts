@@ -3,6 +3,7 @@
 import { formatNanoseconds } from "../../core/words.ts";
 import type { CrashStep, ExtraCrashOutcome } from "../../results/app-schema.ts";
 import { type AppPlan, formatCheckFlag } from "../../service/plan.ts";
+import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
 
 export type FailedStep = CrashStep & Partial<ExtraCrashOutcome>;
 
@@ -43,6 +44,8 @@ export function suggestFix(step: FailedStep, library?: string, wasRedelivered = 
   if (step.outcome === "lost" && step.storedIn?.length && !wasRedelivered)
     return `The job survives the crash in ${step.storedIn[0]}, so check why no worker takes it from there. If recovery relies on heartbeats, a new worker with the same name can hide the dead one.`;
   if (!affectsOnlyData(step)) return undefined;
+  const ofFollowUp = step.outcome === "repeated" && adviseOnFollowUp(step.differences!.map(({ field }) => field));
+  if (ofFollowUp) return ofFollowUp;
   const atomically = step.differences!.every(({ field }) => field.startsWith("Redis "))
     ? "one MULTI or Lua script"
     : "one transaction";

@@ -6,12 +6,13 @@ import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
 import { describeRetryCondition } from "../../service/queues/job-options.ts";
 import { type Difference, listConditions } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
+import { isCompleted, readEnding } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
 import type { CrashState } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { JobEffect } from "./snapshot.ts";
-import { isCompletedInBull, listCrashLeftovers, listJobHolders, readBullEnding } from "./stored-job.ts";
+import { listCrashLeftovers, listJobHolders } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
@@ -120,17 +121,16 @@ export class CrashPointTester {
         ...step,
         timeline: this.tell(state, newEffects, recovery),
         lacksStalledCheck: recovery.lacksStalledCheck,
-        wasAcknowledged: isCompletedInBull(state.snapshot),
-        ending: readBullEnding(recovery.snapshots.at(-1)!),
+        wasAcknowledged: isCompleted(this.job.recording, state.snapshot),
+        ending: readEnding(this.job.recording, recovery.snapshots.at(-1)!),
       };
     });
   }
 
-  /** Bull acknowledges a job after its handler has returned. A line that comes later, as from a `completed` listener, is not the job's work. */
+  /** A known queue acknowledges a job after its handler has returned. A line that comes later, as from a `completed` listener, is not the job's work. */
   private isLoggedLate(state: CrashState): boolean {
     const { recording } = this.job;
-    const isInBull = ({ snapshot }: CrashState) => !isCompletedInBull(snapshot);
-    const last = recording.states.findLastIndex(isInBull);
+    const last = recording.states.findLastIndex(({ snapshot }) => !isCompleted(recording, snapshot));
     return hasSelfReportedEffects(this.plan) && last >= 0 && recording.states.indexOf(state) > last;
   }
 
@@ -152,7 +152,8 @@ export class CrashPointTester {
 
   /** Lists what the run assumed, if the job depended on it. */
   private findConditions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "conditions"> {
-    const wasRetried = readBullEnding(recovery.snapshots.at(-1)!)?.state === "retried" || crash.hasFailedAttempt;
+    const wasRetried =
+      readEnding(this.job.recording, recovery.snapshots.at(-1)!)?.state === "retried" || crash.hasFailedAttempt;
     const retries = wasRetried && describeRetryCondition(this.plan);
     const conditions = [...listConditions(listAllEffects(crash, recovery)), ...(retries ? [retries] : [])];
     return conditions.length > 0 ? { conditions } : {};

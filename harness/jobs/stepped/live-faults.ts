@@ -5,10 +5,10 @@ import { keyPattern } from "../../redis/commands.ts";
 import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
 import { measureSlowdown } from "../../service/clock.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
-import { hasJobIn, listBullQueues, OPEN_STATES } from "../../service/queues/bull-keys.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { CrashPointTester } from "./crash-point.ts";
+import { hasOpenJob, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { hasResent } from "./judge.ts";
 import { type Obstacle, stepWorkers, toState } from "./other-crashes.ts";
 import type { CrashState } from "./record.ts";
@@ -16,7 +16,6 @@ import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts"
 import type { PreparedJob, ShowActivity } from "./search.ts";
 import { listChangedData, type Snapshot } from "./snapshot.ts";
 import { listWriteKinds } from "./stepper.ts";
-import { isRetryingInBull } from "./stored-job.ts";
 import { isSameRoute } from "./testbed.ts";
 
 /** A job that makes more outside calls gets provider faults at only its first ones. */
@@ -32,22 +31,16 @@ const MAX_REFUSAL_MS = 8_000;
 
 const NOT_REACHED: Obstacle = { obstacle: "the job did not reach its effect again" };
 
-const usesBull = ({ recording }: TimedJob): boolean => listBullQueues(recording.finished.keys).length > 0;
-
 /** Whether a queue has a waiting, scheduled or running job that it did not have after the recorded job. */
-const hasOpenJob = ({ recording }: TimedJob, { keys }: Snapshot): boolean =>
-  [...keys].some(([id, { key }]) => !recording.finished.keys.has(id) && hasRole("open", String(key))) ||
-  OPEN_STATES.some((state) =>
-    listBullQueues(keys).some(
-      (queue) => hasJobIn([state], keys, [queue]) && !hasJobIn([state], recording.finished.keys, [queue]),
-    ),
-  );
+const hasNewOpenKey = ({ recording }: TimedJob, { keys }: Snapshot): boolean =>
+  [...keys].some(([id, { key }]) => !recording.finished.keys.has(id) && hasRole("open", String(key)));
 
 /** Whether the running workers have sent the job's last write, and left no retry behind. */
 function hasEnded(job: TimedJob, now: Snapshot): boolean {
+  if (usesKnownQueue(job.recording)) return !hasOpenJob(job.recording, now);
   const last = job.recording.states.findLast(({ isBackground, writeKinds }) => !isBackground && writeKinds?.length);
   const sent = { snapshots: [], writeKinds: listWriteKinds(job.testbed.deployment.traffic.log.commands) };
-  return !hasOpenJob(job, now) && (usesBull(job) || !last || hasResent(sent, last));
+  return !hasNewOpenKey(job, now) && (!last || hasResent(sent, last));
 }
 
 async function judgeOutcome(
@@ -110,9 +103,9 @@ export async function terminateDuringJob(
   if (!isSignalled) return NOT_REACHED;
   // Many workers finish their job but never exit, because a connection stays open. The rest of their grace period would change nothing.
   const endMs = performance.now() + STOP_GRACE_MS;
-  // A closed Bull worker takes no further job, such as a follow-up, and a process without a connection cannot finish one.
+  // A closed worker takes no further job, such as a follow-up, and a process without a connection cannot finish one.
   const mayFinish = (now: Snapshot) =>
-    usesBull(job) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
+    usesKnownQueue(job.recording) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
   await runWorkers(job, { isDone: () => hasExited, mustWait: (now) => mayFinish(now) && performance.now() < endMs });
   return await judgeOutcome(job, new CrashPointTester(job, judge, () => []), "SIGTERM", show);
 }
@@ -207,8 +200,8 @@ async function failCall(
     [...keys.values()].some(({ key }) => hasRole("open", String(key)) && !hasRole("running", String(key)));
   const neededCalls = recording.finished.effects.filter(({ call }) => call).length + Number(fault === "lost reply");
   const mayRetry = (now: Snapshot) =>
-    usesBull(job)
-      ? testbed.isRunningJob(now) || isRetryingInBull(now)
+    usesKnownQueue(recording)
+      ? testbed.isRunningJob(now) || isRetrying(now)
       : provider.acceptedCalls < neededCalls && !isScheduled(now);
   const mustWait = (now: Snapshot) => mayRetry(now) && performance.now() < provider.lastFaultMs + OWN_RETRY_WAIT_MS;
   if (hit) await runWorkers(job, { mustWait });

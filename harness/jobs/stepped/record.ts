@@ -6,8 +6,10 @@ import { keyPattern } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
 import { CRASH_IDS, REDELIVERED_ID } from "../../service/plan.ts";
+import { isBrieflyDelayed, listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { findLibrary, hasRole } from "../../service/queues/queues.ts";
 import { listJobChildren } from "./job-children.ts";
+import { hasWaitingJob, isLeftJob } from "./job-state.ts";
 import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { UntestableJob, watchFirstRun } from "./source/first-run.ts";
 import { addJob } from "./source/producer.ts";
@@ -45,7 +47,7 @@ export interface JobRecording {
   sampledCommands: string[];
   /** The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is sleeping. */
   longestIdleMs: number;
-  /** The longest of those gaps in which Bull showed no running job. */
+  /** The longest of those gaps in which no known queue showed a running or waiting job. */
   longestRestMs: number;
   /** How long the job ran between its last write without a side effect and its first side effect. */
   workMs: number;
@@ -79,15 +81,18 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   await deployment.places.begin();
   const passCommands = createCommandStepper(deployment);
   const measureIdleMs = testbed.createIdleMeter();
-  let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
+  let [idleMs, longestIdleMs] = [0, 0];
+  const rests: { idleMs: number; snapshot: Snapshot }[] = [];
   let [workMs, hasChildren] = [0, false];
   const hasEffect = () => recorder.latest.effects.length > 0;
   const hasAllEffects = () => hasEffect() && recorder.latest.effects.length >= new Set(testbed.job?.calls).size;
-  const mayHaveEnded = () => hasAllEffects() && !testbed.isRunningJob(recorder.latest);
+  const awaitsFollowUp = (now: Snapshot) => listKnownJobs(now).some((job) => isBrieflyDelayed(job, now.timeMs));
+  const mayHaveEnded = () =>
+    hasAllEffects() && !testbed.isRunningJob(recorder.latest) && !awaitsFollowUp(recorder.latest);
   while (idleMs < (mayHaveEnded() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
     idleMs += await measureIdleMs(10);
     const knownEffects = recorder.latest.effects.length;
-    const wasRunning = testbed.isRunningJob(recorder.latest);
+    const before = recorder.latest;
     const step = await passCommands();
     recorder.noteEffects(step.effects);
     const hasNewState = recorder.noteData(
@@ -101,7 +106,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     }
     const hasNewEffect = recorder.latest.effects.length > knownEffects;
     if (hasNewEffect || hasNewState) {
-      if (!wasRunning) longestRestMs = Math.max(longestRestMs, idleMs);
+      if (!testbed.isRunningJob(before)) rests.push({ idleMs, snapshot: before });
       [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
     }
     if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
@@ -116,6 +121,12 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   if (!testbed.job) await requireSuccess();
   if (!hasEffect()) throw new UntestableJob("The job had no effect.");
   const { states, latest: finished, sampledCommands } = recorder;
+  const steps = { queued, finished, states };
+  testbed.isPostponed = (job) => job.state === "delayed" && isLeftJob(steps, job);
+  const longestRestMs = Math.max(
+    0,
+    ...rests.flatMap((rest) => (hasWaitingJob(steps, rest.snapshot) ? [] : rest.idleMs)),
+  );
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
   // A job that this job enqueues is its own work, even though the library stores it.
   const followUps = await listFollowUpQueues(deployment.data.redis, queued.keys);

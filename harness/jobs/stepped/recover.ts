@@ -12,21 +12,16 @@ import {
 import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
 import { hasJobIn } from "../../service/queues/bull-keys.ts";
+import { listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
+import { isCompleted, isRetrying } from "./job-state.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { addJob } from "./source/producer.ts";
 import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
-import {
-  hasOwnData,
-  isCompletedInBull,
-  isHeldByRedeliveringLibrary,
-  isRetryingInBull,
-  listCrashLeftovers,
-  listJobLocations,
-} from "./stored-job.ts";
+import { hasOwnData, isHeldByRedeliveringLibrary, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface PlayedPeriod extends RecoveryPeriod {
@@ -75,10 +70,16 @@ const FULL_FAST_WAIT_MS = 4_200_000;
 const MAX_FAST_WAITS = 5;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
-/** With its defaults, BullMQ redelivers a job at the second of two checks that are 30 s apart. A dead worker's own lock may outlast that. */
-const STALLED_CHECKS_MS = [32_000, 68_000];
+/** Clocks jump by whole seconds, so a dead worker's claim gets this much longer to expire. */
+const CLAIM_EXPIRY_MARGIN_MS = 1_000;
 /** How long new workers may spend on a job's retries between two clock jumps. */
 const MAX_RETRY_WAIT_MS = 20_000;
+
+/** How long after a crash a known queue takes back the dead worker's jobs. Undefined if it lists none as running. */
+function findReturnMs(crash: Snapshot): number | undefined {
+  const timesMs = listKnownJobs(crash).flatMap(({ returnsAfterMs }) => returnsAfterMs ?? []);
+  return timesMs.length > 0 ? Math.ceil(Math.max(...timesMs)) + CLAIM_EXPIRY_MARGIN_MS : undefined;
+}
 
 export class CrashRecovery {
   private readonly job: TimedJob;
@@ -119,6 +120,7 @@ export class CrashRecovery {
     const { earlier, fastAttempt, onSweeperWait } = options;
     const crash = state.snapshot;
     const recovery: Recovery = { snapshots: [], periods: [], timeline: [], writeKinds: [] };
+    const returnMs = findReturnMs(crash);
     const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
     const elapsedMs = () => testbed.nowMs() - crashMs;
     const including = (now: Snapshot): Aftermath => ({
@@ -136,7 +138,9 @@ export class CrashRecovery {
     const isResolved = (now: Snapshot) => (hasReturned(now) && wasComplete) || !this.isPending(state, including(now));
     // A job that had done all its work shows no sign of returning, except that its queue completes it.
     const isClosed = () =>
-      wasComplete && recovery.snapshots.slice(-1).some(isCompletedInBull) && !this.isPending(state, recovery);
+      wasComplete &&
+      recovery.snapshots.slice(-1).some((now) => isCompleted(this.recording, now)) &&
+      !this.isPending(state, recovery);
     const isSettled = () =>
       isClosed() || (recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery)));
     const noteDeadline = () => {
@@ -155,13 +159,13 @@ export class CrashRecovery {
       await testbed.restartAt(crashMs + period.fromMs, {
         snapshot: recovery.snapshots.length === 0 ? crash : undefined,
         earlierCalls: state.effectsAfter,
+        areStalled: period.fromMs === returnMs,
       });
       const run = await runWorkers(job, {
         patience: earlier ? 2 : 1,
         mustWait: (now) =>
           (elapsedMs() < period.untilMs ||
-            (isRetryingInBull(now, testbed.isRunningJob(now)) &&
-              testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
+            (isRetrying(now, testbed.isRunningJob(now)) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
           !stopsWaiting(now),
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites && !plan.check,
       });
@@ -224,18 +228,31 @@ export class CrashRecovery {
         : plan.recoverWithinMs === undefined && isOverdue(before, end);
     };
 
-    for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
+    let hasWaited = false;
+    const waitForSweeper = async () => {
+      hasWaited = true;
+      const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
+      if (!isDecided) await waitInRealTime();
+    };
+    // A timer in a running worker may have to take the job back. A further jump before that would return the job too late.
+    const awaitsTimer = (now: Snapshot) =>
+      listKnownJobs(now).some(({ state, markStalled }) => state === "running" && !markStalled);
+
+    for (const period of this.planPeriods(state, earlier)) {
+      if (isSettled()) break;
+      await play(period);
+      if (period.fromMs === returnMs && !isSettled() && awaitsTimer(recovery.snapshots.at(-1)!)) await waitForSweeper();
+    }
     // If only Bull knows of the job, then only its check for stalled jobs could return it.
     const isAbandoned = recovery.lacksStalledCheck && !hasOwnData(this.recording, recovery.snapshots.at(-1)!);
     if (
       !isSettled() &&
       !isAbandoned &&
+      !hasWaited &&
       this.isPending(state, recovery) &&
       !this.hasLeftQueue(state, recovery, options)
-    ) {
-      const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
-      if (!isDecided) await waitInRealTime();
-    }
+    )
+      await waitForSweeper();
     if (!recovery.isUnconfirmed && !recovery.periods.some(({ isFast }) => isFast))
       recovery.checkFailure = await testbed.runCheck(state.effectsAfter);
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
@@ -287,10 +304,15 @@ export class CrashRecovery {
       recording.library?.owns(String(key)) ? [] : ttlMs,
     );
     const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
-    const immediateMs = earlier || hasOwnData(recording, snapshot) ? [0] : [];
-    const checksMs = hasJobIn(["active"], snapshot.keys) && ttlsMs.some((ttlMs) => ttlMs > 0) ? STALLED_CHECKS_MS : [];
+    const hasData = hasOwnData(recording, snapshot);
+    const returnMs = findReturnMs(snapshot);
+    const immediateMs = earlier || (hasData && returnMs === undefined) ? [0] : [];
+    // Before a known queue takes the job back, only the program's own data can give workers anything to do.
+    const jumpsMs = [...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])].filter(
+      (ms) => hasData || ms > (returnMs ?? 0),
+    );
     const periods = planRecovery(
-      [...immediateMs, ...checksMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
+      [...immediateMs, ...(returnMs === undefined ? [] : [returnMs]), ...jumpsMs],
       ttlsMs,
       leadMs,
     );

@@ -1,5 +1,6 @@
 // Lets the workers run freely, and watches the data until they have nothing left to do.
 import { keyPattern } from "../../redis/commands.ts";
+import { hasWaitingJob, usesKnownQueue } from "./job-state.ts";
 import type { JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -12,13 +13,16 @@ export const DEQUEUE_TIMEOUT_MS = 15_000;
 /** A job that its queue shows as running may sleep longer than it did in the control runs, for example for a random time. */
 const RUNNING_JOB_IDLE_FACTOR = 3;
 
+/** How long a known queue's worker may take to poll for a waiting job. pg-boss and graphile-worker poll every 2 s. */
+const POLL_ALLOWANCE_MS = 2_500;
+
 /** A recorded job, with its timing in a run without a crash. */
 export interface TimedJob {
   testbed: CrashTestbed;
   recording: JobRecording;
   /** Workers that have been idle for this long have nothing left to do. */
   idleLimitMs: number;
-  /** The same while Bull shows that no job is running, so that the job's own sleeps do not count. For other queues, it equals `idleLimitMs`. */
+  /** The same while a known queue has no job that is running or waiting, so that neither the job's sleeps nor a slow start count. For other queues, it equals `idleLimitMs`. */
   restLimitMs: number;
   /** How long new workers take to start and to do a job that is ready. */
   jobMs: number;
@@ -41,9 +45,16 @@ export async function runWorkers(
 ): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number; longestRestMs: number }> {
   const { testbed, recording } = job;
   const { patience = 1, isDone, mustWait } = until;
-  const findIdleLimitMs = (now: Snapshot) =>
-    until.idleLimitMs ??
-    patience * (testbed.isRunningJob(now) ? RUNNING_JOB_IDLE_FACTOR * job.idleLimitMs : job.restLimitMs);
+  const isKnown = usesKnownQueue(recording);
+  /** The idle limit while a known queue shows that more is to come. */
+  function findBusyLimitMs(now: Snapshot): number | undefined {
+    if (!isKnown) return undefined;
+    const isStarting = testbed.isStarting(now);
+    if (testbed.isRunningJob(now)) return RUNNING_JOB_IDLE_FACTOR * job.idleLimitMs;
+    if (hasWaitingJob(recording, now)) return job.idleLimitMs + POLL_ALLOWANCE_MS;
+    return isStarting ? job.idleLimitMs : undefined;
+  }
+  const findIdleLimitMs = (now: Snapshot) => until.idleLimitMs ?? patience * (findBusyLimitMs(now) ?? job.restLimitMs);
   const startMs = performance.now();
   const measureIdleMs = testbed.createIdleMeter();
   const countChange = createCounter();
@@ -51,7 +62,7 @@ export async function runWorkers(
   let snapshot = await testbed.takeSnapshot();
   while (!isDone?.(snapshot) && (idleMs < findIdleLimitMs(snapshot) || mustWait?.(snapshot))) {
     idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
-    const before = snapshot;
+    const [before, wasResting] = [snapshot, findBusyLimitMs(snapshot) === undefined];
     snapshot = await testbed.takeSnapshot();
     const changes = [
       ...listChangedData(before, snapshot),
@@ -60,7 +71,7 @@ export async function runWorkers(
     // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
     const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
     if (progress.length === 0) continue;
-    if (!testbed.isRunningJob(before)) longestRestMs = Math.max(longestRestMs, idleMs);
+    if (wasResting) longestRestMs = Math.max(longestRestMs, idleMs);
     [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
   }
   return { snapshot, longestIdleMs, longestRestMs, elapsedMs: performance.now() - startMs };

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
 import { subtractMultiset } from "../../races/judge/compare.ts";
-import { listKeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
+import { readWithKeyCopies } from "../../redis/key-copies.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import { ANY_KEY } from "../../service/data/access.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
@@ -18,7 +18,8 @@ import { type AppPlan, isReadFromData } from "../../service/plan.ts";
 import { isMail } from "../../service/providers/calls.ts";
 import { rejectKnownKey } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
-import { hasJobIn, listLockTokens } from "../../service/queues/bull-keys.ts";
+import type { KnownJob } from "../../service/queues/known-job.ts";
+import { listKnownJobs, readKnownJobs } from "../../service/queues/known-jobs.ts";
 import { diffFields } from "./fields.ts";
 import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
 import { UntestableJob } from "./source/first-run.ts";
@@ -40,6 +41,8 @@ interface RestartOptions {
   speed?: number;
   /** Whether the proxy pauses the new workers' commands. */
   isPaused?: boolean;
+  /** Whether the time has come at which a known queue takes back the jobs of dead workers. */
+  areStalled?: boolean;
 }
 
 /** Recipients differ between jobs, so all emails share one route. */
@@ -63,6 +66,8 @@ export class CrashTestbed {
   readonly timeline: JobTimeline;
   /** The data before any worker took the job. */
   queued: Snapshot | undefined;
+  /** Selects the delayed jobs that are not tested, so that no clock jump may start them. */
+  isPostponed: (job: KnownJob) => boolean = () => false;
   /** Decides what a stub does with an outside call. */
   onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
   private readonly database: Database | undefined;
@@ -72,7 +77,9 @@ export class CrashTestbed {
   private initialKeys: Tables = {};
   private keptEffects: JobEffect[] = [];
   private earlierCalls: readonly JobEffect[] = [];
-  private deadLockTokens: string[] = [];
+  /** The jobs of a known queue when the current workers were started. */
+  private inheritedJobs: KnownJob[] = [];
+  private hasWorkerStarted = false;
   private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
   private checkpoint!: Checkpoint;
 
@@ -134,9 +141,21 @@ export class CrashTestbed {
     return this.fixedClockReason ? undefined : this.deployment.options.clock;
   }
 
-  /** Whether one of the current workers has taken a Bull job, and has not finished it. Always false for other queues. */
-  isRunningJob({ keys }: Snapshot): boolean {
-    return hasJobIn(["active"], keys) && listLockTokens(keys).some((token) => !this.deadLockTokens.includes(token));
+  /** Whether one of the current workers has taken a job of a known queue, and has not finished it. */
+  isRunningJob(now: Snapshot): boolean {
+    return listKnownJobs(now).some(({ claim }) => claim && !this.inheritedJobs.some((dead) => dead.claim === claim));
+  }
+
+  /** Whether the current workers have neither asked a known queue for a job, nor changed one. */
+  isStarting(now: Snapshot): boolean {
+    const describe = (jobs: readonly KnownJob[]) =>
+      jobs
+        .map(({ id, state }) => `${id} ${state === "delayed" ? "ready" : state}`)
+        .sort()
+        .join();
+    this.hasWorkerStarted ||=
+      this.deployment.traffic.isBlocked() || describe(listKnownJobs(now)) !== describe(this.inheritedJobs);
+    return !this.hasWorkerStarted;
   }
 
   nowMs(): number {
@@ -235,7 +254,7 @@ export class CrashTestbed {
    */
   async restartAt(
     timeMs: number,
-    { snapshot, keepsEffects, earlierCalls = [], speed = 1, isPaused }: RestartOptions = {},
+    { snapshot, keepsEffects, earlierCalls = [], speed = 1, isPaused, areStalled }: RestartOptions = {},
   ): Promise<JobEffect[]> {
     let effects: JobEffect[] = [];
     const { processes, traffic, data, signal } = this.deployment;
@@ -250,7 +269,12 @@ export class CrashTestbed {
         this.keptEffects = keepsEffects ? snapshot.effects : [];
         this.earlierCalls = earlierCalls;
       }
-      this.deadLockTokens = listLockTokens(snapshot?.keys ?? (await listKeyCopies(data.redis)));
+      this.inheritedJobs = await readKnownJobs(data, this.checkpoint.keys, this.nowMs());
+      this.hasWorkerStarted = false;
+      for (const job of this.inheritedJobs) {
+        if (areStalled && job.state === "running") await job.markStalled?.(data);
+        if (this.isPostponed(job)) await job.postpone(data);
+      }
       if (this.clock) this.clock.programSpeed = speed;
       effects = await this.listEffects();
       if (timeMs > this.nowMs()) this.clock?.set(timeMs);

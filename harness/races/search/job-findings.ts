@@ -5,12 +5,14 @@ import type { SeenCommand } from "../../search/strategy.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
 import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
+import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
 import { LONG_PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
 import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { RunVerdict } from "../judge/judge.ts";
+import { formatDuration } from "../judge/times.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
@@ -24,6 +26,8 @@ function suggestIdempotencyFix(ruling: RunVerdict, steps: readonly SeenCommand[]
   const calls = listWrongCalls(ruling);
   if (calls.length > 0) return [...new Set(calls.map(adviseOnRepeat))].slice(0, MAX_ADVISED_PROVIDERS).join(" ");
   if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined);
+  const ofFollowUp = adviseOnFollowUp(ruling.nearest.data.map(({ table }) => table));
+  if (ofFollowUp) return ofFollowUp;
   // A claim that is not atomic with the work would trade the duplicate for a lost job.
   return steps.some(({ sql }) => sql !== undefined)
     ? "In one transaction, claim the work with UPDATE … WHERE NOT done or an INSERT with a unique key, and do it only if that succeeded."
@@ -78,6 +82,12 @@ function findCause(
     return {
       cause: `The first worker had released ${lock.name} before its ${step}, so the second took it.`,
       fix: "Release the lock last.",
+    };
+  const heldMs = (steps[pausedAt]?.atMs ?? 0) - (steps[lock.takenAt]!.atMs ?? 0);
+  if (lock.ttlMs !== undefined && heldMs > lock.ttlMs)
+    return {
+      cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job takes ${formatDuration(heldMs)} to reach its ${step}.`,
+      fix: "Give the lock a TTL that outlasts the slowest job, or renew it while the job runs.",
     };
   if (run.outcome?.redelivery === "waited")
     return {

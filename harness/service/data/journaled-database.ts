@@ -208,6 +208,10 @@ export class JournaledDatabase {
     return () => endRowPause(client).finally(() => client.release(true));
   }
 
+  async execute(statement: string, values: unknown[]): Promise<void> {
+    await this.connection.query(statement, values);
+  }
+
   async notify(channel: string, payload: string): Promise<void> {
     await this.connection.query("select pg_notify($1, $2)", [channel, payload]);
   }

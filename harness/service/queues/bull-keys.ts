@@ -1,5 +1,4 @@
 // Reads the state of Bull and BullMQ queues from their keys, whatever their prefix.
-import type { Redis } from "ioredis";
 import type { KeyCopies } from "../../redis/key-copies.ts";
 
 export interface BullQueue {
@@ -34,30 +33,8 @@ export function hasJobIn(states: readonly string[], keys: KeyCopies, queues = li
   return queues.some(({ keyStart }) => states.some((state) => names.includes(keyStart + state)));
 }
 
-/** Lists the tokens with which workers have locked the jobs that they run. */
-export function listLockTokens(keys: KeyCopies): string[] {
-  const queues = listBullQueues(keys);
-  const isLock = (name: string) => name.endsWith(":lock") && queues.some(({ keyStart }) => name.startsWith(keyStart));
-  return [...keys.values()].flatMap(({ key, dump }) => (isLock(String(key)) ? dump.toString("latin1") : []));
-}
-
-/**
- * Reads the error of a job in this queue whose last attempt failed.
- * @param sent the workers' commands, which show a final failure even if the job was then removed
- */
-export async function readFailure(
-  redis: Redis,
-  keys: KeyCopies,
-  { db, keyStart }: BullQueue,
-  sent: readonly (readonly string[])[],
-): Promise<string | undefined> {
+/** Finds the error of a job's last attempt in the workers' commands, which show it even if the job was then removed. */
+export function findFinalError({ keyStart }: BullQueue, sent: readonly (readonly string[])[]): string | undefined {
   const words = sent.find((command) => command.includes(`${keyStart}failed`) && command.includes("failedReason"));
-  if (words) return Buffer.from(words[words.indexOf("failedReason") + 1] ?? "", "latin1").toString();
-  await redis.select(db);
-  for (const key of listNames(keys).filter((name) => name.startsWith(keyStart))) {
-    if ((await redis.type(key)) !== "hash") continue;
-    const { failedReason, returnvalue } = await redis.hgetall(key);
-    if (failedReason !== undefined && returnvalue === undefined) return failedReason;
-  }
-  return undefined;
+  return words && Buffer.from(words[words.indexOf("failedReason") + 1] ?? "", "latin1").toString();
 }

@@ -21,6 +21,10 @@ export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean
   return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
 }
 
+/** Only the scripts with which Bull and BullMQ add a job use a queue's counter. A worker that sends one adds a follow-up job. */
+const addsJob = (command: RedisCommand): boolean =>
+  listKeys(command).some((key) => hasRole("owns", key) && key.endsWith(":id"));
+
 export const listNonQueueKeys = (command: RedisCommand, job: DequeuedJob): string[] =>
   command.words && !isQueueCommand(command, job) ? listKeys(command) : [];
 
@@ -63,7 +67,11 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
     // A COMMIT belongs to the job's own code, and not to the queue library, only if the preceding statement does.
     const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
     const isStep =
-      sql === undefined ? !isQueueCommand(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;
+      sql === undefined
+        ? !isQueueCommand(command, job) || addsJob(command)
+        : subjects.length > 0
+          ? !isBookkeeping
+          : isOwnCommit;
     if (isStep) steps.push(command);
   }
   return steps;
@@ -77,10 +85,17 @@ export interface JobLock {
   /** The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's length if there is no release. */
   takenAt: number;
   releasedAt: number;
+  /** Known only for a lock that SET takes. */
+  ttlMs: number | undefined;
 }
 
 const ADVISORY_LOCK = /\bpg_(try_)?advisory_(xact_)?lock/i;
 const ADVISORY_UNLOCK = /\bpg_advisory_unlock/i;
+
+function readTtlMs({ words = [] }: RedisCommand): number | undefined {
+  const at = /^set$/i.test(words[0] ?? "") ? words.findIndex((word, index) => index > 2 && /^[ep]x$/i.test(word)) : -1;
+  return at < 0 ? undefined : Number(words[at + 1]) * (/^ex$/i.test(words[at]!) ? 1_000 : 1);
+}
 
 /** Guesses the job's lock: `SET NX`, an advisory lock, or a script on a key named like a lock. The guess never changes a verdict. */
 export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
@@ -100,6 +115,7 @@ export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
   return {
     name: key === undefined ? "its advisory lock" : `its lock (${replaceIdsWithWildcards(key)})`,
     takenAt,
+    ttlMs: readTtlMs(steps[takenAt]!),
     releasedAt: releasedAt < 0 ? steps.length : releasedAt,
   };
 }

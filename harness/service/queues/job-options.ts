@@ -2,6 +2,7 @@
 import { BULLMQ_ATTEMPTS } from "../../contracts/queue.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type AppPlan, listSteppedFaults } from "../plan.ts";
+import { hasRole } from "./queues.ts";
 
 /** These attempts outlast the longest default fault. */
 const WITH_RETRIES = { attempts: 50, backoff: 2_000 };
@@ -35,6 +36,12 @@ export function describeRetries(plan: AppPlan): Assumption | undefined {
   const message = `Holdfast assumed that your producer enables retries, and added the jobs with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
   return { name: "job-options", message, override: "--job-options" };
 }
+
+/** The fix for a follow-up job that was added twice. Undefined unless one of these keys lists the waiting jobs of Bull or BullMQ. */
+export const adviseOnFollowUp = (keys: readonly string[]): string | undefined =>
+  keys.some((key) => /:wait\b/.test(key) && hasRole("owns", key.replace(/^Redis /, "")))
+    ? "Add the follow-up job with a `jobId` that names its work. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."
+    : undefined;
 
 /** Explains a job without an effect: many workers dispatch on a job's name, and ignore names that they do not know. */
 export const adviseOnJobName = ({ work }: AppPlan): string =>

@@ -3,6 +3,7 @@ import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "../data/data.ts";
 import type { JournaledDatabase, JournalRow, RowVersion } from "../data/journaled-database.ts";
+import { isHousekeepingRow } from "./postgres-jobs.ts";
 
 interface StoredKey extends KeyCopy {
   name: string;
@@ -72,7 +73,9 @@ export class QueuedJob {
       .map(([id, copy]) => ({ ...copy, name: copy.key.toString("latin1"), before: before.keys.get(id) }))
       .filter(({ dump, before: earlier }) => !earlier?.dump.equals(dump));
     const tables = await data.inEachDatabase(async (database) => {
-      const changed = (await database.listJournal()).filter((row) => !before.rows.has(toRowKey(row)));
+      const changed = (await database.listJournal()).filter(
+        (row) => !before.rows.has(toRowKey(row)) && !isHousekeepingRow(JSON.parse(row.json)),
+      );
       return [...groupBy(changed, ({ table }) => table).values()].map((rows) => ({
         name: database.prefix + rows[0]!.name,
         database,

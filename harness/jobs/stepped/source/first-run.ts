@@ -8,8 +8,9 @@ import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
-import { hasJobIn, listBullQueues, readFailure } from "../../../service/queues/bull-keys.ts";
+import { findFinalError, hasJobIn, listBullQueues } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
+import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
 
@@ -88,8 +89,12 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     );
     const fed = listBullQueues(keys).filter(({ keyStart }) => created.includes(`${keyStart}id`));
     const sent = deployment.traffic.log.commands.map(({ words = [] }) => words);
+    const failed = (await readKnownJobs(data, before)).find(
+      ({ state, error }) => error !== undefined && state !== "completed",
+    );
+    if (failed) return [`A job in the queue "${failed.queue}" failed`, failed.error];
     for (const queue of fed) {
-      const error = await readFailure(data.redis, keys, queue, sent);
+      const error = findFinalError(queue, sent);
       if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
     }
     if (stubs.hasDefaults && hasJobIn(["active"], keys, fed)) return ["The job did not finish, even", undefined];

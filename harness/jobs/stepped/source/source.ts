@@ -21,6 +21,8 @@ import {
   listQueueFields,
 } from "../../../service/queues/job-commands.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
+import type { KnownJob } from "../../../service/queues/known-job.ts";
+import { isBrieflyDelayed, readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
 import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenario/trial.ts";
@@ -161,7 +163,9 @@ export class JobSource implements ActionSource {
         `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name${describeServedQueues(started.keys)}. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
     const job = added.narrowTo(sources);
-    const seemsBusy = deliveries.completion.trackWorker(job);
+    const isWorkerBusy = deliveries.completion.trackWorker(job);
+    const goesOn = (one: KnownJob) => one.state === "running" || isBrieflyDelayed(one, Date.now());
+    const seemsBusy = async () => (await isWorkerBusy()) || (await readKnownJobs(data, started.keys)).some(goesOn);
     await deliveries.freeWorkers();
     const facts = await deliveries.describe(added, sources, waitedMs);
     const knownMs = this.longestIdleMs;

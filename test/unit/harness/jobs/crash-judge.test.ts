@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { removeHeartbeats } from "../../../../harness/jobs/stepped/heartbeats.ts";
+import { isRetrying } from "../../../../harness/jobs/stepped/job-state.ts";
 import { RecoveryChecker } from "../../../../harness/jobs/stepped/judge.ts";
 import { findDequeue } from "../../../../harness/jobs/stepped/record.ts";
 import {
   isHeldByRedeliveringLibrary,
   isLossCausedByQueueLibrary,
-  isRetryingInBull,
   listCrashLeftovers,
   listJobHolders,
   listJobLocations,
@@ -323,8 +323,14 @@ test("a Bull job that is listed as active after a failed attempt counts as being
   const now = {
     keys: new Map(["id", "active"].map((name) => [name, { db: 0, key: Buffer.from(`bull:mail:${name}`) }])),
     tables: {
-      jobs: { source: "reads", rows: [{ key: "bull:mail:1", value: { processedOn: 1, failedReason: "503" } }] },
+      jobs: {
+        source: "reads",
+        rows: [
+          { key: "bull:mail:1", value: { name: "mail", timestamp: 1, failedReason: "503" } },
+          { key: "bull:mail:active", value: [1] },
+        ],
+      },
     },
   };
-  expect([true, false].map((isRunning) => isRetryingInBull(now, isRunning))).toEqual([true, false]);
+  expect([true, false].map((isRunning) => isRetrying(now, isRunning))).toEqual([true, false]);
 });

@@ -1,0 +1,68 @@
+// Tells the state of the recorded job in a known queue. With any other queue, these functions find nothing. This module does no I/O.
+import type { CrashStep } from "../../results/app-schema.ts";
+import type { KnownJob } from "../../service/queues/known-job.ts";
+import { isBrieflyDelayed, isOpen, isRetryDue, listKnownJobs } from "../../service/queues/known-jobs.ts";
+import { quotable } from "../../service/shell.ts";
+import type { Snapshot } from "./snapshot.ts";
+
+interface Recording {
+  queued: Snapshot;
+  finished: Snapshot;
+  states: readonly { snapshot: Snapshot }[];
+}
+
+export const usesKnownQueue = ({ states }: Recording): boolean =>
+  states.some(({ snapshot }) => listKnownJobs(snapshot).length > 0);
+
+/** The follow-up jobs that outlast the recorded job: those with a long delay, and those for workers outside this run. */
+const listLeftJobs = ({ finished }: Pick<Recording, "finished">): KnownJob[] => listKnownJobs(finished).filter(isOpen);
+
+/** Whether a job is like one that outlasts the recorded job. Its id may differ between runs. */
+export function isLeftJob(recording: Recording, job: KnownJob): boolean {
+  const isOrigin = listKnownJobs(recording.queued).some(({ queue, id }) => queue === job.queue && id === job.id);
+  return (
+    listLeftJobs(recording).some(
+      ({ queue, name, state, id }) =>
+        queue === job.queue && name === job.name && state === job.state && (!isOrigin || id === job.id),
+    ) && job.error === undefined
+  );
+}
+
+/** Names the follow-up jobs that never run in this test, for the list of what is not covered. */
+export function describeDelayedJobs(recording: Recording): string[] {
+  const delayed = listLeftJobs(recording).filter(({ state }) => state === "delayed");
+  const names = delayed.map(({ queue, name }) => `"${name}"${name === queue ? "" : ` in the queue "${queue}"`}`);
+  return [...new Set(names)].map((name) => `the delayed job ${name} (test it as a job of its own)`);
+}
+
+const listOwnJobs = (recording: Recording, now: Snapshot): KnownJob[] =>
+  listKnownJobs(now).filter((job) => !isLeftJob(recording, job));
+
+export const hasOpenJob = (recording: Recording, now: Snapshot): boolean => listOwnJobs(recording, now).some(isOpen);
+
+/** Whether the queue has completed or removed the job, and the follow-up jobs that belong to it. */
+export const isCompleted = (recording: Recording, now: Snapshot): boolean =>
+  usesKnownQueue(recording) && listOwnJobs(recording, now).every(({ state }) => state === "completed");
+
+/** Whether a job only waits for a worker to take it, or for a short delay. */
+export const hasWaitingJob = (recording: Recording, now: Snapshot): boolean =>
+  listOwnJobs(recording, now).some((job) => job.state === "ready" || isBrieflyDelayed(job, now.timeMs));
+
+/**
+ * Whether a job has failed an attempt, and its next attempt is running or due soon.
+ * @param isRunning whether a live worker has the job. A queue lists a dead worker's job as running, too
+ */
+export const isRetrying = (now: Snapshot, isRunning = false): boolean =>
+  listKnownJobs(now).some(
+    (job) => isRetryDue(job, now.timeMs) || (isRunning && job.state === "running" && job.error !== undefined),
+  );
+
+/** How the job ended. Undefined if it is still open or has been removed. */
+export function readEnding(recording: Recording, now: Snapshot): CrashStep["ending"] {
+  const jobs = listOwnJobs(recording, now);
+  if (jobs.length === 0 || jobs.some(isOpen)) return undefined;
+  const failed = jobs.find(({ state }) => state === "failed");
+  const { error } = failed ?? jobs.find((job) => job.error !== undefined) ?? {};
+  if (error === undefined && !failed) return { state: "completed" };
+  return { state: failed ? "failed" : "retried", error: quotable(error ?? "") };
+}

@@ -1,0 +1,49 @@
+// Answers questions about the jobs of BullMQ, Bull, pg-boss and graphile-worker. With any other queue, no job is listed.
+import { type KeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
+import { ANY_KEY } from "../data/access.ts";
+import { readChangedKeys } from "../data/changed-keys.ts";
+import type { Databases } from "../data/data.ts";
+import { readBullJobs } from "./bull-jobs.ts";
+import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
+import { readGraphileJobs, readPgBossJobs } from "./postgres-jobs.ts";
+
+const READERS: readonly JobReader[] = [readBullJobs, readPgBossJobs, readGraphileJobs];
+
+/** A follow-up job with at most this delay is tested as a part of its origin. Later ones are not tested. */
+const MAX_AWAITED_DELAY_MS = 3_000;
+/** A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would hide a loss. */
+const MAX_AWAITED_BACKOFF_MS = 10_000;
+/** A delayed job that is this late has nobody to start it. Bull's slowest timer for delayed jobs fires every 5 s. */
+const MAX_LATENESS_MS = 6_000;
+
+const jobsByData = new WeakMap<QueueData, KnownJob[]>();
+
+export function listKnownJobs(data: QueueData): KnownJob[] {
+  if (!jobsByData.has(data))
+    jobsByData.set(
+      data,
+      READERS.flatMap((read) => read(data)),
+    );
+  return jobsByData.get(data)!;
+}
+
+/** Reads the jobs that differ from the keys `before`, or from the rows of the last checkpoint. */
+export async function readKnownJobs(data: Databases, before: KeyCopies, timeMs = Date.now()): Promise<KnownJob[]> {
+  const { keys, values } = await readWithKeyCopies(data.redis, () => readChangedKeys(data.redis, before, [ANY_KEY], 0));
+  return listKnownJobs({ timeMs, keys, tables: { ...values, ...(await data.readChanges()) } });
+}
+
+export const isOpen = ({ state }: KnownJob): boolean => state !== "completed" && state !== "failed";
+
+const isDueWithin = ({ state, dueAtMs }: KnownJob, nowMs: number, withinMs: number): boolean =>
+  state === "delayed" && dueAtMs - nowMs <= withinMs && nowMs - dueAtMs < MAX_LATENESS_MS;
+
+/** Whether a job was added with a delay that the test waits out. */
+export const isBrieflyDelayed = (job: KnownJob, nowMs: number): boolean =>
+  job.error === undefined &&
+  job.dueAtMs - job.addedAtMs < MAX_AWAITED_DELAY_MS + 1 &&
+  isDueWithin(job, nowMs, Number.POSITIVE_INFINITY);
+
+/** Whether a job has failed an attempt, and its next one is ready or due soon. */
+export const isRetryDue = (job: KnownJob, nowMs: number): boolean =>
+  job.error !== undefined && (job.state === "ready" || isDueWithin(job, nowMs, MAX_AWAITED_BACKOFF_MS));

@@ -1,0 +1,126 @@
+// Reads the jobs of pg-boss and graphile-worker. Their tables are recognized by their columns, because users can rename the schemas.
+import pg from "pg";
+import { z } from "zod";
+import type { Row } from "../data/outcome.ts";
+import { type JobReader, type KnownJob, POSTPONED_BY_MS, type QueueData } from "./known-job.ts";
+
+const timeSchema = z.string().transform(Date.parse);
+
+/** Lists the changed rows of the tables with one of these names, in any schema but the default one. */
+const listRows = ({ tables }: QueueData, names: RegExp): { table: string; row: Row }[] =>
+  Object.entries(tables).flatMap(([table, { source, rows }]) =>
+    source === "rows" && names.test(table) ? rows.map((row) => ({ table, row })) : [],
+  );
+
+const postponeRow =
+  (table: string, [column, addedAt]: readonly string[], id: string): KnownJob["postpone"] =>
+  async (data) => {
+    const name = table.split(".").slice(-2);
+    const update = `update ${name.map(pg.escapeIdentifier).join(".")} set ${column} = greatest(${column}, ${addedAt} + $2::interval) where id = $1`;
+    await data.inEachDatabase(async (database) => {
+      if (table === database.prefix + name.join("."))
+        await database.execute(update, [id, `${POSTPONED_BY_MS / 1_000} s`]);
+    });
+  };
+
+const PG_BOSS_STATES = {
+  created: "ready",
+  retry: "ready",
+  active: "running",
+  completed: "completed",
+  cancelled: "completed",
+  expired: "failed",
+  failed: "failed",
+} as const;
+
+/** The columns without their underscores, which pg-boss 10 added. */
+const pgBossJobSchema = z.object({
+  id: z.string(),
+  name: z.string(),
+  state: z.enum(Object.keys(PG_BOSS_STATES) as (keyof typeof PG_BOSS_STATES)[]),
+  retrylimit: z.number(),
+  retrycount: z.number(),
+  createdon: timeSchema,
+  startafter: timeSchema,
+  startedon: timeSchema.nullable(),
+  /** An interval such as `00:15:00`, which pg-boss 11 replaced with `expire_seconds`. */
+  expirein: z.string().optional(),
+  expireseconds: z.number().optional(),
+  output: z.unknown(),
+});
+
+function parseIntervalMs(interval = ""): number {
+  const [, days = 0, hours = 0, minutes = 0, seconds = 0] =
+    /^(?:(\d+) days? ?)?(?:(\d+):(\d+):([\d.]+))?$/.exec(interval) ?? [];
+  return (((Number(days) * 24 + Number(hours)) * 60 + Number(minutes)) * 60 + Number(seconds)) * 1_000;
+}
+
+/** Whether a row is one of the jobs with which pg-boss schedules its own maintenance, or reports a job's end. */
+export const isHousekeepingRow = ({ name }: Row): boolean => /^__(pgboss|state)__/.test(String(name));
+
+/** pg-boss takes back a job that has been active for `expireIn`. That uses one of its retries, of which pg-boss 9 gives none by default. */
+export const readPgBossJobs: JobReader = (data) =>
+  listRows(data, /\.job$/).flatMap(({ table, row }): KnownJob | [] => {
+    const columns = Object.entries(row).map(([column, value]) => [column.replaceAll("_", ""), value]);
+    const job = pgBossJobSchema.safeParse(Object.fromEntries(columns)).data;
+    if (!job || isHousekeepingRow(row)) return [];
+    const { id, name, startafter, startedon, expireseconds, expirein, output } = job;
+    const state = PG_BOSS_STATES[job.state];
+    const hasFailed = job.state === "retry" || state === "failed" || job.retrycount > 0;
+    // A thrown value that is no Error is stored as `value`. A job that succeeds overwrites the output.
+    const { message, value } = Object(state === "completed" ? undefined : output);
+    const reason =
+      message ?? value?.message ?? value ?? (job.state === "expired" ? "the job expired" : "unknown error");
+    const expiresInMs = expireseconds === undefined ? parseIntervalMs(expirein) : expireseconds * 1_000;
+    return {
+      ...{ queue: name, id, name, addedAtMs: job.createdon, dueAtMs: startafter },
+      state: state === "ready" && startafter > Math.max(data.timeMs, job.createdon) ? "delayed" : state,
+      error: hasFailed ? String(reason) : undefined,
+      isRedeliverable: job.retrycount + Number(job.state === "retry") < job.retrylimit,
+      ...(state === "running" && {
+        claim: `${id} ${startedon}`,
+        returnsAfterMs: Math.max(0, startedon! + expiresInMs - data.timeMs),
+      }),
+      postpone: postponeRow(
+        table,
+        "start_after" in row ? ["start_after", "created_on"] : ["startafter", "createdon"],
+        id,
+      ),
+    };
+  });
+
+const graphileJobSchema = z.object({
+  id: z.coerce.string(),
+  /** Since graphile-worker 0.14, a job has only the number of its task. */
+  task_identifier: z.string().optional(),
+  task_id: z.number().optional(),
+  attempts: z.number(),
+  max_attempts: z.number(),
+  last_error: z.string().nullable(),
+  created_at: timeSchema,
+  run_at: timeSchema,
+  locked_at: timeSchema.nullable(),
+});
+
+/** graphile-worker unlocks a job after this time, which has no option. */
+const GRAPHILE_LOCK_MS = 4 * 3_600_000;
+
+/** graphile-worker counts an attempt when it locks the job, and deletes the job when it succeeds. */
+export const readGraphileJobs: JobReader = (data) =>
+  listRows(data, /\.(_private_)?jobs$/).flatMap(({ table, row }): KnownJob | [] => {
+    const job = graphileJobSchema.safeParse(row).data;
+    if (!job) return [];
+    const { id, attempts, max_attempts: maxAttempts, run_at: dueAtMs, locked_at: lockedAtMs } = job;
+    const name = job.task_identifier ?? `task ${job.task_id}`;
+    const waiting = dueAtMs > Math.max(data.timeMs, job.created_at) ? "delayed" : "ready";
+    return {
+      ...{ queue: name, id, name, addedAtMs: job.created_at, dueAtMs, error: job.last_error ?? undefined },
+      state: lockedAtMs !== null ? "running" : attempts < maxAttempts ? waiting : "failed",
+      isRedeliverable: attempts + Number(lockedAtMs === null) < maxAttempts,
+      ...(lockedAtMs !== null && {
+        claim: `${id} ${lockedAtMs}`,
+        returnsAfterMs: Math.max(0, lockedAtMs + GRAPHILE_LOCK_MS - data.timeMs),
+      }),
+      postpone: postponeRow(table, ["run_at", "created_at"], id),
+    };
+  });
