@@ -2,6 +2,7 @@ import { AsyncResource } from "node:async_hooks";
 import net, { type AddressInfo } from "node:net";
 import { getSystemErrorMap } from "node:util";
 import { currentSimulation } from "../time/current-simulation.ts";
+import { Immediate } from "../time/timers.ts";
 import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
 import type { PacketOrder, VirtualEndpoint, VirtualNetwork } from "./network.ts";
@@ -147,6 +148,7 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
   receive(bytes: Buffer): void {
     if (this.isClosed) return;
     this.hasAnswer = true;
+    this.process.lastReceivedNs = this.process.time.nowNs;
     this.network.watcher?.receiving(this.socket, bytes);
     this.take(bytes);
   }
@@ -332,8 +334,9 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
     this.releaseWriter();
     this.process.onEnd.delete(this.processEnded);
     this.noteActivity();
-    // The stream emits its error in the next tick, and `close` must come after that.
-    if (done) process.nextTick(() => process.nextTick(done));
+    // Node emits `close` after the immediates of this turn of the event loop. The second hop also lets those run that are scheduled
+    // later in this turn, such as the write with which node-redis sends a new command.
+    if (done) new Immediate(() => new Immediate(done, []), []);
   }
 
   reset(done: () => void): number {

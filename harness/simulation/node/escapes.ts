@@ -1,4 +1,5 @@
 import crypto from "node:crypto";
+import dgram from "node:dgram";
 import dns from "node:dns";
 import fs from "node:fs";
 import { isIP } from "node:net";
@@ -6,6 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import zlib from "node:zlib";
 import { UnavailableError } from "../../core/errors.ts";
+import { sum } from "../../statistics/sums.ts";
 import { findAddress } from "../net/names.ts";
 import { confinement } from "./confinement.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
@@ -22,6 +24,7 @@ export function closeEscapes(options?: EscapeOptions): void {
   usualAdvice = options?.advice ?? usualAdvice;
   for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern, options?.allowed);
   refuseWaits();
+  dropUdpPackets();
   useSynchronousVariants();
   useSynchronousFilePromises();
   useSynchronousZlibStreams();
@@ -53,8 +56,8 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   process: /^(kill|execve)$/,
   child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
-  // Metrics agents create a UDP socket on load and may never use it. So block only the methods that open the socket.
-  "dgram.Socket.prototype": /^(bind|connect|send)|Membership$/,
+  // A UDP socket cannot receive. `dropUdpPackets` handles the methods that send.
+  "dgram.Socket.prototype": /^bind|Membership$/,
   tls: /^(connect|createServer)$/,
   http: /^(request|get|createServer)$/,
   https: /^(request|get|createServer)$/,
@@ -93,6 +96,27 @@ function refuseWaits(): void {
       return caller.includes("node:") ? real() : onlyForHarness(`Atomics.${name}`, real);
     });
   }
+}
+
+/** Drops outgoing UDP packets, as a network may. Metrics clients such as StatsD send them, and expect no reply. */
+function dropUdpPackets(): void {
+  const instead = (name: "send" | "connect", act: (socket: dgram.Socket, args: unknown[]) => void): void => {
+    const real = dgram.Socket.prototype[name];
+    dgram.Socket.prototype[name] = function (this: dgram.Socket, ...args: unknown[]) {
+      if (confinement.isHarness()) Reflect.apply(real, this, args);
+      else act(this, args);
+    };
+  };
+  instead("send", (_, args) => {
+    const [message, , length] = args;
+    const hasRange = typeof length === "number";
+    const bytes = hasRange ? length : sum([message].flat(), (part) => Buffer.byteLength(part as Buffer));
+    if (typeof args.at(-1) === "function") callBack(args, () => [bytes]);
+  });
+  instead("connect", (socket, args) => {
+    if (typeof args.at(-1) === "function") socket.once("connect", args.at(-1) as () => void);
+    process.nextTick(() => socket.emit("connect"));
+  });
 }
 
 function onlyForHarness(called: string, real: () => unknown): unknown {

@@ -299,6 +299,8 @@ export class VirtualProcess extends Opaque {
   servers = 0;
   /** The number of pending `setImmediate` callbacks that keep the process's event loop alive. */
   immediates = 0;
+  /** When one of the process's sockets last received data. */
+  lastReceivedNs = 0;
   /** The call sites of the pending long timers. Capturing a stack is slow, so only the first `originsToNote` timers are recorded. */
   readonly timerOrigins = new Set<Caller>();
   originsToNote = 0;
@@ -308,6 +310,8 @@ export class VirtualProcess extends Opaque {
   onCrash: (error: unknown) => void;
   /** Called with a timer's delay when the process clears the timer before it fires, which suggests that it was a timeout. */
   onTimeout: ((ms: number) => void) | undefined;
+  /** Called with a Redis client's name when it begins to pair replies with the wrong commands, and with false when that ends. */
+  onConfusedClient: ((client: string | false) => void) | undefined;
   private readonly whenResumed: (() => void)[] = [];
   private offsetMs = 0;
   private speed = 1;

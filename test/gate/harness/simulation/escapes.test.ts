@@ -31,6 +31,10 @@ const listener = trueCreateServer(() => connections++).listen(0, "127.0.0.1");
 await once(listener, "listening");
 afterAll(() => listener.close());
 
+const orderInNode = String(
+  childProcess.execFileSync(process.execPath, ["-e", `(${orderOfClose})().then(console.log)`]),
+);
+
 // Patching Node's built-ins is safe here, because each test file has its own process.
 await prepareThread();
 const { Redis } = await import("ioredis");
@@ -131,7 +135,6 @@ test.each<[string, () => unknown]>([
   ["fetch", () => fetch("http://example.invalid")],
   ["https.get", () => https.get("https://example.invalid")],
   ["dgram.Socket.bind", () => dgram.createSocket("udp4").bind(0, "127.0.0.1")],
-  ["dgram.Socket.send", () => dgram.createSocket("udp4").send("", 0)],
   ["dns.lookup", () => promisify(dns.lookup)("example.invalid")],
   ["dns.promises.resolve4", () => dns.promises.resolve4("example.invalid")],
   ["crypto.subtle.generateKey", () => crypto.subtle.generateKey("Ed448", false, ["sign"])],
@@ -202,4 +205,42 @@ test.each([
   await prepareLoader();
   const loader = new Loader({ isShared: () => false, outside: (work) => work(), provided: {}, global: globalThis });
   expect(await inWorker((await loader.load(join(own, "lock.cjs"))) as () => unknown)).toBe(7);
+});
+
+/** Lists the order of an immediate and of a client socket's `close`. It also runs in a plain Node process, so it imports nothing. */
+async function orderOfClose(): Promise<string> {
+  const { connect, createServer } = process.getBuiltinModule("net");
+  const server = createServer((socket) => socket.end());
+  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const order: string[] = [];
+  const client = connect(server.address().port, "127.0.0.1").resume();
+  client.on("end", async () => {
+    client.destroy();
+    await null;
+    setImmediate(() => order.push("immediate"));
+  });
+  await new Promise((resolve) => client.on("close", resolve));
+  server.close();
+  return [...order, "close"].join();
+}
+
+test("a socket emits close after pending immediates, as in Node", async () => {
+  expect([orderInNode, await inWorker(orderOfClose)]).toEqual(["immediate,close\n", "immediate,close"]);
+});
+
+test("UDP packets are dropped", async () => {
+  const sent = inWorker(async () => {
+    const socket = dgram.createSocket("udp4").unref();
+    const send = promisify(socket.send.bind(socket));
+    const sizes = [
+      await send("a:1|c", listener.address().port, "127.0.0.1"),
+      await send(Buffer.alloc(9), 2, 3, listener.address().port, "127.0.0.1"),
+    ];
+    await promisify(socket.connect.bind(socket))(listener.address().port, "127.0.0.1");
+    sizes.push(await send(["a", "b"]));
+    expect(() => socket.address()).toThrow();
+    socket.close();
+    return sizes;
+  });
+  expect(await sent).toEqual([5, 3, 2]);
 });
