@@ -11,7 +11,7 @@ export type Operation =
   /**
    * ok: `granted`. fail: `refused` or `failed`. info: `indeterminate`. If a lock refuses although nobody holds the key, detail.reason says
    * why. The invoke is recorded some time before the call. So detail.tookNs of the answer says how long the call took. In a benchmark with
-   * `--rate max`, the invoke can be missing.
+   * `--rate max`, the invoke can be missing. In a simulation, detail.silentForNs of a grant is the time since the worker's last reply.
    */
   | "acquire"
   /** The worker asked the queue whether its delivery is still the latest. ok: `current` or `stale`; with a "done" marker, `not done` or `done`. */
@@ -123,6 +123,8 @@ export interface SampleDetail {
   closeError?: string;
   /** The message of an unhandled rejection or an uncaught exception. */
   unhandled?: string;
+  /** In a simulation: the Redis client that pairs replies with the wrong commands from now on. False when that ends. */
+  confusedClient?: string | false;
 }
 
 /**

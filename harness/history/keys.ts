@@ -1,11 +1,14 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
+import { groupBy } from "../core/collections.ts";
 import type { TimeSpan } from "./fault-windows.ts";
 import { fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
 import {
   type CommandEvent,
   isCommandEvent,
+  isDirectClientCommand,
   isSameToken,
   listNonKeyArguments,
+  mayBeToken,
   type TraceEvent,
 } from "./trace-events.ts";
 
@@ -26,7 +29,10 @@ export interface KeyLifetime extends TimeSpan {
   /** The field or the member. "" for a string. */
   member: string;
   value: string;
+  /** For a key that was handed over, `worker` is the owner of its token, and not the command's sender. */
   written: AppliedKeyChange;
+  /** Set if another call wrote the key for a waiter: the command in which the waiter had first sent its token. */
+  requestedBy?: CommandEvent;
   /** Later commands that rewrote the entry or set its key's TTL. */
   changes: AppliedKeyChange[];
   /**
@@ -80,7 +86,29 @@ export function reconstructKeyStates(
     servers.get(node)!.apply(event, timeOf(event));
   }
   for (const server of servers.values()) server.finish();
+  assignHandedOverKeys(states.entries, trace);
   return states;
+}
+
+/**
+ * Assigns each key to the owner of the token that it holds. A fair lock queues its waiters' tokens, and whichever call finds the lock
+ * free writes the next one. A value that several keys have held is not a token.
+ */
+function assignHandedOverKeys(entries: readonly KeyLifetime[], trace: readonly TraceEvent[]): void {
+  const byValue = groupBy(entries, ({ value }) => value);
+  const firstSent = new Map<string, CommandEvent>();
+  for (const event of trace.filter(isDirectClientCommand))
+    for (const word of event.detail.args) if (byValue.has(word) && !firstSent.has(word)) firstSent.set(word, event);
+  for (const [token, request] of firstSent) {
+    const [entry, other] = byValue.get(token)!;
+    const { written, type } = entry!;
+    const { worker } = request.detail;
+    if (other || type !== "string" || !mayBeToken(token) || worker === undefined || written.worker === undefined)
+      continue;
+    const isReadFromRedis = written.event.detail.scriptArgs?.includes(token) === false;
+    if (request.atNs < written.event.atNs && (worker !== written.worker || isReadFromRedis))
+      Object.assign(entry!, { written: { ...written, worker }, requestedBy: request });
+  }
 }
 
 /** The last command up to a moment that wrote an entry or set its TTL. */

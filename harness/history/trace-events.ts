@@ -20,11 +20,13 @@ export function listNonKeyArguments({ command, args, scriptArgs = [], physicalKe
 /** The minimum length for matching a lock token as a substring. A shorter one could match by chance. */
 const MIN_TOKEN_LENGTH = 8;
 
+export const mayBeToken = (text: string): boolean => text.length >= MIN_TOKEN_LENGTH && !/^\d+$/.test(text);
+
 /** True if two texts name the same holder: they are equal, or a value such as `token:expiry` or JSON contains the token. */
 export function isSameToken(one: string, other: string): boolean {
   if (one === other) return true;
   const [long, short] = one.length > other.length ? [one, other] : [other, one];
-  return short.length >= MIN_TOKEN_LENGTH && !/^\d+$/.test(short) && containsWord(long, short);
+  return mayBeToken(short) && containsWord(long, short);
 }
 
 /** True if the text has the word, and not only as a part of a longer one: `lock:k1` has `k1`, and `lock:k10` has not. */

@@ -6,8 +6,9 @@ import { NOT_GUARANTEED_MESSAGES } from "../results/lock-limits.ts";
 import { decidePassedOrUntested, mergeCoverageEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 import { explainDeviationFromPlan, whyMachineTooBusy, whyScenarioNotReached } from "./checks/as-planned.ts";
-import type { LockPropertyChecker } from "./checks/checker.ts";
-import { type ClassifiedAnomaly, groupAnomaliesIntoFindings } from "./checks/findings.ts";
+import type { ClassifiedAnomaly, LockPropertyChecker } from "./checks/checker.ts";
+import { groupAnomaliesIntoFindings } from "./checks/findings.ts";
+import { listUnreportedGrants } from "./checks/grants-without-ok.ts";
 import { attachViolationCauses } from "./checks/incidents.ts";
 import { findLostJobs, jobsChecker } from "./checks/jobs.ts";
 import { lockCheckers, sortBySeverity } from "./checks/registry.ts";
@@ -90,6 +91,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
     const missed = explainDeviationFromPlan(armRounds) ?? whyScenarioNotReached(scenario, armRounds, plan);
     if (missed !== undefined) doubts.unshift({ message: missed });
   }
+  judged = [...judged, ...listUnreportedGrants(judged)];
   const { findings, warnings, limits } = groupAnomaliesIntoFindings(judged);
   const locks = rounds.filter(({ isControl }) => !isControl);
   for (const check of checks) {

@@ -45,6 +45,7 @@ export const KEYLESS_GRANT_TAGS: readonly string[] = [
   GRANT_WITHOUT_KEY,
   "validity: no majority",
   "validity: another's key",
+  "validity: no OK",
 ];
 
 /** The root cause of all calls that hang because Redis did not answer. Only the fault's timing decides which call is hit. */
@@ -69,12 +70,18 @@ type ClassOf = (finding: ShownFinding) => (Omit<FindingClass, "fix"> & { fix?: s
 export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf): FailureCause[] {
   const groups = new Map<ShownFinding, ShownFinding[]>();
   for (const finding of findings) {
-    const root = rootOf(finding, findings, classOf);
+    const own = rootOf(finding, findings, classOf);
+    const root = [...groups.keys()].find((other) => isSameKeylessGrant(other, own)) ?? own;
     groups.set(root, [...(groups.get(root) ?? []), finding]);
   }
   const causes = [...groups].map(([root, group]) => causeOf(root, group, classOf));
   return causes.toSorted((a, b) => Number(a.inherent) - Number(b.inherent));
 }
+
+const isSameKeylessGrant = (one: ShownFinding, other: ShownFinding): boolean =>
+  one.arm === other.arm &&
+  !one.inherent === !other.inherent &&
+  [one, other].every((finding) => KEYLESS_GRANT_TAGS.includes(findingTag(finding)));
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
   // Findings record their cause in `causedBy`. Older results lack it, so the finding's class supplies the possible causes.

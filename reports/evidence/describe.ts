@@ -210,6 +210,7 @@ export function describeEvent(event: Evidence): string {
       if (outcome === "producer") return "sees the producer fail";
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
+      if (event.detail?.confusedClient) return "reconnects, but awaits an old reply";
       return event.detail?.unhandled === undefined ? "reports its status" : "throws an error";
     case "reference":
       return "times a plain round trip";

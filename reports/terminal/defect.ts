@@ -13,9 +13,11 @@ const USUAL_STEPS = 10;
 /** Beyond this many steps, the middle is omitted, except for its faults and annotated steps. */
 const MAX_STEPS = 20;
 
-/** Prints the first `inFull` defects completely, and the others by their titles. */
+/** Prints the first `inFull` defects completely, and the others by their titles and the commands that accept them. */
 export function renderDefects(defects: readonly Defect[], paint: TerminalStyles, width: number, inFull = 2): string {
-  const titles = defects.slice(inFull, inFull + MAX_TITLES).map((defect) => renderTitle(defect, paint, width));
+  const titles = defects
+    .slice(inFull, inFull + MAX_TITLES)
+    .flatMap((defect) => [renderTitle(defect, paint, width), ...renderCommand("Accept", defect.accept, paint)]);
   const left = defects.length - inFull - MAX_TITLES;
   if (left > 0) titles.push(paint.quiet(`The report has ${plural(left, "more defect")}.`));
   return joinParagraphs([...defects.slice(0, inFull).map((defect) => [renderDefect(defect, paint, width)]), titles]);
@@ -24,14 +26,18 @@ export function renderDefects(defects: readonly Defect[], paint: TerminalStyles,
 const joinParagraphs = (paragraphs: readonly (readonly string[])[]): string =>
   paragraphs.flatMap((lines) => (lines.length > 0 ? lines.join("\n") : [])).join("\n\n");
 
+const renderLabel = (name: string, paint: TerminalStyles): string =>
+  INDENT + paint.strong(padEnd(`${name}:`, LABEL_WIDTH));
+
+/** A command is never wrapped, so that it can be copied. */
+const renderCommand = (name: string, text: string | undefined, paint: TerminalStyles): string[] =>
+  text ? [renderLabel(name, paint) + paint.link(escapeAndTruncate(text, 2000))] : [];
+
 function renderDefect(defect: Defect, paint: TerminalStyles, width: number): string {
   const { notes, output = [], trigger, fix, replay, accept } = defect;
-  const label = (name: string) => INDENT + paint.strong(padEnd(`${name}:`, LABEL_WIDTH));
+  const label = (name: string) => renderLabel(name, paint);
   const sentence = (name: string, text: string | undefined) =>
     text ? wrapParagraph(escapeAndTruncate(text, 1500), width, INDENT + " ".repeat(LABEL_WIDTH), label(name)) : [];
-  // A command is never wrapped, so that it can be copied.
-  const command = (name: string, text: string | undefined) =>
-    text ? label(name) + paint.link(escapeAndTruncate(text, 2000)) : [];
   return joinParagraphs([
     [renderTitle(defect, paint, width)],
     [renderCodeAndSteps(defect, paint, width) || []].flat(),
@@ -40,8 +46,8 @@ function renderDefect(defect: Defect, paint: TerminalStyles, width: number): str
       output.map((line) => wrapParagraph(escapeAndTruncate(line, 1000), width, INDENT + /^ {0,20}/.exec(line)![0])),
       sentence("Trigger", trigger),
       sentence("Fix", fix),
-      command("Replay", replay),
-      command("Accept", accept),
+      renderCommand("Replay", replay, paint),
+      renderCommand("Accept", accept, paint),
     ].flat(),
   ]);
 }

@@ -1,8 +1,8 @@
-import type { Diagnosis, Evidence, FindingClass, Limit } from "../../contracts/check.ts";
+import type { Diagnosis, Evidence, Finding, FindingClass, Limit } from "../../contracts/check.ts";
 import { commandText, type HistoryEvent } from "../../contracts/history.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { JobExecution } from "../../history/round-index.ts";
+import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import { LOCK_NEVER_GRANTED_MESSAGE, type PropertyKind } from "../../verdict/needs.ts";
@@ -51,6 +51,14 @@ export interface Anomaly {
   isHarmless?: boolean | undefined;
   /** Overrides the finding class's default cause and fix. */
   diagnosis?: (() => Diagnosis | undefined) | undefined;
+}
+
+/** An anomaly, classified as a violation, a warning, or a failure that no lock can prevent (`limit`). */
+export interface ClassifiedAnomaly extends Anomaly {
+  round: LockRound;
+  property: string;
+  text: FindingClass;
+  kind: NonNullable<Finding["kind"]>;
 }
 
 /** An event in a finding's timeline, with its annotation. */
@@ -117,3 +125,9 @@ export const explainNoJobArrived = ({ index, plan }: LockRound): string | undefi
   plan.load.kind === "open" && index.arrivals.size === 0
     ? "No job arrived. Use a higher --rate or a longer --duration."
     : undefined;
+
+export const callsOf = (execution: JobExecution): RecordedCall[] => [
+  ...execution.acquires,
+  ...execution.extends,
+  ...execution.releases,
+];

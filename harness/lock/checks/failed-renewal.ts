@@ -65,15 +65,15 @@ export function explainMissingRenewal(round: LockRound, hold: LockHold, sinceNs:
         own.some((held) => overlapsInterval(one, held.startNs, held.endNs)),
     );
   const isEverRenewed = round.holds.some((one) => round.renewalsOf(one).length > 0);
-  if (!fault && !isEverRenewed)
-    return provenCause(
-      silence,
-      "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
-    );
-  if (!fault)
-    return provenCause(silence, "Keep renewing until the release. Use a separate timer for each acquisition.");
+  if (!fault) {
+    const advice = isEverRenewed
+      ? "Keep renewing until the release."
+      : "Renew after a third of the TTL, until the release.";
+    const hasSibling = own.some((one) => one !== hold && overlapsInterval(one, hold.startNs, hold.endNs));
+    return provenCause(silence, hasSibling ? `${advice} Use a separate timer for each acquisition.` : advice);
+  }
   return provenCause(
     `The process of ${workerName(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
-    `${isEverRenewed ? "" : "Check that the lock renews at all. "}Catch errors inside the renewal loop, so that one error does not end the renewals of later jobs.`,
+    `${isEverRenewed ? "" : "Check that the lock renews at all. "}One error must not end the renewals of later jobs.`,
   );
 }

@@ -1,18 +1,11 @@
-import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
+import type { Diagnosis, Finding } from "../../contracts/check.ts";
 import { groupBy, maxBy } from "../../core/collections.ts";
-import { isProvenCause } from "../../results/causes.ts";
-import { type Anomaly, observation, provenCause } from "./checker.ts";
+import { isProvenCause, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
+import { type ClassifiedAnomaly, observation, provenCause } from "./checker.ts";
+import { CLIENT_DEFECT_TAG } from "./client-defect.ts";
 import { buildFindingTimeline, stderrOf } from "./evidence.ts";
+import { mayFollowGrant } from "./grants-without-ok.ts";
 import { lockCallTimeLimitNs } from "./hang.ts";
-import type { LockRound } from "./round.ts";
-
-/** Wrong or suspicious lock behavior, classified as a violation, a warning, or a failure that no lock can prevent (`limit`). */
-export interface ClassifiedAnomaly extends Anomaly {
-  round: LockRound;
-  property: string;
-  text: FindingClass;
-  kind: NonNullable<Finding["kind"]>;
-}
 
 /** Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the violations. */
 export function groupAnomaliesIntoFindings(
@@ -72,9 +65,28 @@ interface CausalLink {
 const isLongGone = ({ kind, atNs, blockedNs, round }: ClassifiedAnomaly, laterNs: number): boolean =>
   kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > lockCallTimeLimitNs(round);
 
+/** Finds an earlier event that explains whatever goes wrong in a job afterwards: its client's defect, or a grant without an OK. */
+function findFirstWrongEvent(
+  found: ClassifiedAnomaly,
+  cases: readonly ClassifiedAnomaly[],
+): ClassifiedAnomaly | undefined {
+  if (found.kind === "limit" || found.tag === CLIENT_DEFECT_TAG) return undefined;
+  const findEarlier = (tags: readonly string[]): ClassifiedAnomaly | undefined =>
+    cases.find(
+      ({ tag, kind, atNs, executions }) =>
+        kind !== "limit" &&
+        tags.includes(tag) &&
+        atNs <= found.atNs + found.round.errorNs &&
+        executions.some((execution) => found.executions.includes(execution)),
+    );
+  return findEarlier([CLIENT_DEFECT_TAG]) ?? (mayFollowGrant(found) ? findEarlier(KEYLESS_GRANT_TAGS) : undefined);
+}
+
 /** Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one applies. */
 export function findCausalLink(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): CausalLink | undefined {
   const { round, text, executions, atNs } = found;
+  const first = findFirstWrongEvent(found, cases);
+  if (first) return { reason: first, isProven: true };
   const candidates = (text.followsFrom ?? []).flatMap((name) =>
     cases.filter(
       (other) =>

@@ -4,19 +4,23 @@
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
-import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, MISSING_TIMEOUT, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
+import { faultWindows } from "../../history/fault-windows.ts";
+import {
+  GRANT_WITHOUT_KEY,
+  KEYLESS_GRANT_TAGS,
+  MISSING_TIMEOUT,
+  nameRootCause,
+  OVERLAP_SYMPTOM_TAGS,
+} from "../../results/causes.ts";
 import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
-import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
+import type { ClassifiedAnomaly } from "./checker.ts";
+import { findCausalLink } from "./findings.ts";
+import { makesRedisUnavailable, wasPausedInAcquire } from "./grants-without-ok.ts";
 import { onlyReordered } from "./held-replies.ts";
-import type { LockHold } from "./holds.ts";
 
 /** How long after a Redis failure a lock may still fail open because of it, for example until its circuit breaker closes. */
 export const MAX_RECOVERY_MS = 5 * 60_000;
-
-const makesRedisUnavailable = ({ server, link, holdsReplies }: FaultEffects): boolean =>
-  Boolean(server || link || holdsReplies);
 
 /**
  * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both are
@@ -54,18 +58,18 @@ export function attachViolationCauses(rows: readonly Property[], cases: readonly
 }
 
 function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): ViolationIncident {
-  const incident = { kind: found.tag, causes: [findCause(found, cases)] };
-  if (followsFromMissingTimeout(found, cases))
-    return {
-      ...incident,
-      causes: [...incident.causes, MISSING_TIMEOUT],
-      faults: listFaultKinds(found),
-      message: found.message(),
-    };
-  const healthyNs = KEYLESS_GRANT_TAGS.includes(found.tag) ? measureTimeSinceOutageNs(found) : 0;
-  if (healthyNs <= MAX_RECOVERY_MS * 1e6)
-    return { ...incident, faults: listFaultKinds(found), message: found.message() };
-  const message = `${found.message()} Redis had been working again for ${formatNanoseconds(healthyNs)}.`;
+  const root = findRootCause(found, cases);
+  const cause = hasHolderWithoutKey(root) ? GRANT_WITHOUT_KEY : nameRootCause(root.tag);
+  const faults = listFaultKinds(found);
+  const incident = { kind: found.tag, causes: [cause], faults, message: found.message() };
+  if (!KEYLESS_GRANT_TAGS.includes(root.tag))
+    return followsFromMissingTimeout(found, cases)
+      ? { ...incident, causes: [...incident.causes, MISSING_TIMEOUT] }
+      : incident;
+  if (wasPausedInAcquire(root)) return { ...incident, faults: [...new Set([...faults, "redis-unavailable"])].sort() };
+  const healthyNs = measureTimeSinceOutageNs(root);
+  if (healthyNs <= MAX_RECOVERY_MS * 1e6) return incident;
+  const message = `${incident.message} Redis had been working again for ${formatNanoseconds(healthyNs)}.`;
   return { ...incident, faults: ["redis-recovered"], message };
 }
 
@@ -85,59 +89,20 @@ function measureTimeSinceOutageNs({ round, atNs, executions }: ClassifiedAnomaly
   return endsNs.length === 0 ? 0 : (executions[0]?.acquires[0]?.invoke?.atNs ?? atNs) - Math.max(...endsNs);
 }
 
-/** Returns the root cause's tag, following only proven causal links. */
-function findCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): string {
-  if (KEYLESS_GRANT_TAGS.includes(found.tag)) return GRANT_WITHOUT_KEY;
+/** Finds the first event that went wrong, following only proven causal links. */
+function findRootCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): ClassifiedAnomaly {
   const link = findCausalLink(found, cases);
-  if (link?.isProven) return findCause(link.reason, cases);
-  const isFromOutage = found.tag.startsWith("exclusion: ") && hasHolderFromOutage(found, cases);
-  return isFromOutage || showsGrantWithoutKey(found) ? GRANT_WITHOUT_KEY : found.tag;
+  return link?.isProven ? findRootCause(link.reason, cases) : found;
 }
-
-const showsGrantWithoutKey = (found: ClassifiedAnomaly): boolean =>
-  KEYLESS_GRANT_TAGS.includes(found.tag) ||
-  (["exclusion: broken promise", ...OVERLAP_SYMPTOM_TAGS].includes(found.tag) && hasHolderWithoutKey(found));
 
 /**
- * True if a holder acquired the lock during an outage in which the lock is known to have granted without writing a key. The trace
- * may attribute another job's key to such a holder, which falsely suggests a shared token or an early release.
+ * True for two holders without a known cause, if one of them had no key of its own. That does not prove a cause, because a lock may
+ * keep its key for the next job. But known findings record such an overlap as a grant without a key.
  */
-function hasHolderFromOutage(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): boolean {
-  const { round } = found;
-  const outagesAtGrants = (one: ClassifiedAnomaly): FaultWindow[] =>
-    holdsOf(one)
-      .flatMap(({ acquire, startNs, execution }) =>
-        round.faultsDuring({ startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs }, execution.worker),
-      )
-      .filter(({ effects }) => effects.link || effects.server);
-  const outages = outagesAtGrants(found);
-  return (
-    outages.length > 0 &&
-    cases.some(
-      (other) =>
-        other.round === round &&
-        showsGrantWithoutKey(other) &&
-        outagesAtGrants(other).some((one) => outages.includes(one)),
-    )
-  );
-}
-
-const holdsOf = ({ round, executions }: ClassifiedAnomaly): LockHold[] =>
-  executions.flatMap((execution) =>
-    round.holdsNamed(execution.key ?? "").filter((hold) => hold.execution === execution),
-  );
-
-/**
- * True if a worker held the lock although it had written its key to fewer than a majority of the servers. This alone is not always a
- * violation, because a lock may pass an existing key to the next holder.
- */
-function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
-  const { round } = found;
-  // A missing key is evidence only if the trace tracks the lock's keys. A simulated run without any key also qualifies, because
-  // Redis may have refused all writes.
-  const areKeysKnown = round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0);
-  return areKeysKnown && holdsOf(found).some((hold) => round.keysOf(hold).length < round.quorum);
-}
+const hasHolderWithoutKey = ({ round, tag, executions }: ClassifiedAnomaly): boolean =>
+  ["exclusion: broken promise", ...OVERLAP_SYMPTOM_TAGS].includes(tag) &&
+  (round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0)) &&
+  round.holds.some((hold) => executions.includes(hold.execution) && round.keysOf(hold).length < round.quorum);
 
 /** Lists the kinds of fault that began before the affected jobs ended. Healed faults are included, because harm can show much later. */
 function listFaultKinds({ round, atNs, executions }: ClassifiedAnomaly): string[] {

@@ -60,7 +60,7 @@ export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, ent
   if (previous)
     return provenCause(
       `Job ${hold.execution.job} requested the lock while job ${previous.execution.job} of the same process was still releasing it. Its own release then ${last ? "did not delete" : "sent no command for"} the key.`,
-      "Keep each acquisition's token in a local variable, not in an object that jobs share.",
+      "Keep all state of an acquisition, such as its token or a flag, in a local variable, not in an object that jobs share.",
     );
   if (last && sent.every(({ detail }) => detail.command === "GET" && detail.physicalKey === entry.physicalKey))
     return observation(
@@ -70,7 +70,9 @@ export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, ent
   if (last)
     return observation(
       `${formatCommand(last)} did not delete the key that ${formatCommand(entry.written.event)} had written.`,
-      "Release the lock with the key and token that acquire used.",
+      sent.some(({ detail }) => detail.args.includes(entry.value))
+        ? undefined
+        : "Release the lock with the key and token that acquire used.",
     );
   // The job's error is not the cause if the lock also skips the release after a successful job.
   const isSkippedAfterSuccess = round.holds.some(
@@ -83,10 +85,10 @@ export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, ent
   if (findJobError(hold) && !isSkippedAfterSuccess)
     return provenCause(
       "After the job had thrown an error, the lock sent no command for the key.",
-      "Release in a `finally`.",
+      "Release the lock after a failed job too, on a path that the error cannot skip.",
     );
   return provenCause(
     "The release sent no command for the key.",
-    "Release the lock after each job, with the key, token and database that acquire used, and check that the release function does not return early. If the key is meant to stay until it expires, this finding is expected.",
+    "Make sure that a command to delete the key reaches Redis after each job. If the key is meant to stay until it expires, accept this finding.",
   );
 }

@@ -45,7 +45,7 @@ export const jobsChecker: LockPropertyChecker = {
     "hygiene: job called twice": {
       title: "The lock ran a successful job a second time",
       why: "One call of the lock called the job's function twice, although the job had not thrown.",
-      fix: "Call the job once. A retry or fallback for Redis errors must cover only the acquire, and not the release.",
+      fix: "Call the job only once.",
       despiteLostWrites: true,
     },
     "lost work: never executed": {
@@ -91,8 +91,8 @@ export const jobsChecker: LockPropertyChecker = {
 };
 
 /** Finds the jobs that a lock such as `withLock` called twice. The second call has no side effect, so it is not among the duplicates. */
-function findRepeatedCalls({ holds }: LockRound): Anomaly[] {
-  return holds.flatMap(({ execution, acquire }): Anomaly[] => {
+function findRepeatedCalls(round: LockRound): Anomaly[] {
+  return round.holds.flatMap(({ execution, acquire }): Anomaly[] => {
     const { invoke, end } = execution.releases[0] ?? {};
     if (end?.error !== CALLED_TWICE) return [];
     return [
@@ -101,6 +101,13 @@ function findRepeatedCalls({ holds }: LockRound): Anomaly[] {
         atNs: end.atNs,
         executions: [execution],
         message: () => `The lock of ${workerName(execution)} called job ${execution.job} twice.`,
+        ...(round.faultsDuring({ startNs: invoke?.atNs ?? end.atNs, endNs: end.atNs }, execution.worker).length > 0 && {
+          diagnosis: () =>
+            provenCause(
+              "The lock called the job again when a fault hit its release.",
+              "Call the job once. A retry or fallback for Redis errors must cover only the acquire, and not the release.",
+            ),
+        }),
         notes: () => [
           [acquire.end, "the lock calls the job"],
           [invoke, "the job ends"],

@@ -65,8 +65,13 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
       const link = isLate ? `. ${formatNanoseconds(startNs - call.endNs)} later,` : ", although";
       return `${ended}${link} ${formatCommand(written.event)} wrote its key on node ${entry.node}. The key stayed for ${formatNanoseconds(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
     },
-    diagnosis: isQuorum || isLate ? undefined : () => diagnose(round, entry, call, ending),
+    diagnosis: entry.requestedBy
+      ? () => diagnoseHandOver(ending)
+      : isQuorum || isLate
+        ? undefined
+        : () => diagnose(round, entry, call, ending),
     notes: () => [
+      [entry.requestedBy, "the waiter sends its token"],
       [written.event, "this takes the key"],
       [answer, ending === "kept waiting" ? "the acquire returns only now" : "the acquire ends without the lock"],
       ...(isHarmless ? [] : annotateBlockedAcquire(blocked)),
@@ -75,13 +80,14 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
   };
 }
 
-/** The acquire calls that may have written a Redis entry: those that its worker had in flight, or else that worker's latest. */
+/** The acquire calls that may have written or requested a Redis entry: those that its worker had in flight, or else that worker's latest. */
 function findCalls(round: LockRound, entry: KeyLifetime): AcquireSpan[] {
+  const endNs = entry.requestedBy ? round.timeOf(entry.requestedBy) : entry.startNs;
   const since = (startNs: number): AcquireSpan[] =>
-    acquiresDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
+    acquiresDuring(round.index)({ startNs, endNs }).filter(
       ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,
     );
-  const running = since(entry.startNs - round.errorNs);
+  const running = since(endNs - round.errorNs);
   const earlier = running.length > 0 ? [] : since(0);
   return earlier.length > 0 ? [maxBy(earlier, ({ endNs }) => endNs)] : running;
 }
@@ -131,6 +137,14 @@ function isExplainedByFault(round: LockRound, entry: KeyLifetime, call: AcquireS
   );
 }
 
+const diagnoseHandOver = (ending: Ending): Diagnosis | undefined =>
+  ending === "kept waiting"
+    ? undefined
+    : provenCause(
+        "The lock was handed to a waiter that gave up: another call wrote the waiter's token to the key.",
+        "When a waiter gives up, remove it from the queue, and delete the key if it already holds the waiter's token.",
+      );
+
 function diagnose(round: LockRound, entry: KeyLifetime, call: AcquireSpan, ending: Ending): Diagnosis {
   const { event, isChecked, atNs } = entry.written;
   if (!isChecked)
@@ -143,7 +157,8 @@ function diagnose(round: LockRound, entry: KeyLifetime, call: AcquireSpan, endin
   const isRetried =
     writing &&
     requests.some((request) => round.timeOf(request) > atNs && formatCommand(request) === formatCommand(writing));
-  if (isRetried || ending === "kept waiting")
+  // Without a fault, the first reply reached the lock. A repeated command is then a poll, and not a retry.
+  if (isRetried && round.faultsDuring(call, call.execution.worker).length > 0)
     return provenCause(
       "The command was retried, and the retry found the key that the first attempt had written.",
       "After a refusal, read the key: if it contains your token, you hold the lock.",

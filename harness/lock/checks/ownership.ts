@@ -250,12 +250,10 @@ function diagnose(
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
-    return isBefore
-      ? provenCause(`${cause} Another holder took the key between the two commands.`, fix)
-      : observation(
-          `${cause} The key already belonged to the other holder when it was read.`,
-          `${fix} ${verb === "replaced" ? "Take a free key with SET NX." : OWN_TOKEN_ADVICE}`,
-        );
+    if (isBefore) return provenCause(`${cause} Another holder took the key between the two commands.`, fix);
+    // A sender that never had a key deleted this one on purpose, and has no token to compare.
+    const advice = verb === "replaced" ? `${fix} Take a free key with SET NX.` : ownKey && `${fix} ${OWN_TOKEN_ADVICE}`;
+    return observation(`${cause} The key already belonged to the other holder when it was read.`, advice);
   }
   if (!change.isChecked) {
     const fix =

@@ -28,12 +28,14 @@ import { sum } from "../../statistics/sums.ts";
 import {
   type AnnotatedEvent,
   type Anomaly,
+  callsOf,
   explainNoJobArrived,
   formatCommand,
   type LockPropertyChecker,
   provenCause,
   workerName,
 } from "./checker.ts";
+import { CLIENT_DEFECT, CLIENT_DEFECT_TAG, findConfusedClients } from "./client-defect.ts";
 import { effectsByJob } from "./effects.ts";
 import { countLockHandovers, describeStarvedKeys, requiresLockHandover } from "./hand-overs.ts";
 import { detectHang, lockCallTimeLimitNs } from "./hang.ts";
@@ -102,6 +104,7 @@ export const progressChecker: LockPropertyChecker = {
       hang: true,
       timed: true,
     },
+    [CLIENT_DEFECT_TAG]: CLIENT_DEFECT,
     "liveness: wedged worker": {
       title: "A worker took no more jobs, although jobs were waiting",
       why: "The worker had capacity for more jobs, and no injected fault explains the delay.",
@@ -152,6 +155,7 @@ export const progressChecker: LockPropertyChecker = {
   cases: (round) => [
     ...refusals(round),
     ...sharedKeys(round),
+    ...findConfusedClients(round),
     ...findDeadlocks(round),
     ...[...round.index.executions.values()].flatMap((execution) =>
       callsOf(execution).flatMap(
@@ -162,12 +166,6 @@ export const progressChecker: LockPropertyChecker = {
     ...round.holds.flatMap((hold) => wrongAnswer(round, hold) ?? []),
   ],
 };
-
-const callsOf = (execution: JobExecution): RecordedCall[] => [
-  ...execution.acquires,
-  ...execution.extends,
-  ...execution.releases,
-];
 
 const spanOf = ({ invoke, end }: FailedAcquire): TimeSpan => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
 

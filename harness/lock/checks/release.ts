@@ -1,5 +1,6 @@
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "../../history/fault-windows.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
 import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
 import { isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
 import {
@@ -11,6 +12,7 @@ import {
   formatMilliseconds,
   type LockPropertyChecker,
   observation,
+  provenCause,
   workerName,
 } from "./checker.ts";
 import { onlyReordered } from "./held-replies.ts";
@@ -34,7 +36,7 @@ export const releaseChecker: LockPropertyChecker = {
     "orphan lock: no TTL": {
       title: "A key without a TTL stayed in Redis",
       why: "Nobody holds this lock any more, and its key never expires.",
-      fix: "Write the key and its TTL with one command: SET key token NX PX ttl. A later SET without PX removes the TTL.",
+      fix: "Write the key and its TTL with one command: SET key token NX PX ttl.",
     },
     "orphan lock: renewed after a failed release": {
       title: "The lock kept renewing its key after the job had ended",
@@ -66,7 +68,7 @@ export const releaseChecker: LockPropertyChecker = {
     "renewal: growing lease": {
       title: "Each renewal makes the lease longer than the one before",
       why: "If the holder dies, nobody gets the lock until the accumulated TTL expires.",
-      fix: "Reset the TTL at each renewal (PEXPIRE with the TTL) instead of adding to it.",
+      fix: "Give the key the same TTL at each renewal.",
       suspicion: true,
     },
     "hygiene: renewal after release": {
@@ -90,8 +92,8 @@ export const releaseChecker: LockPropertyChecker = {
     },
     "orphan lock: taken after giving up": {
       title: "The lock wrote its key after acquire had given up",
-      why: "The acquire call had returned without the lock, but its retries continued. The key blocks all other workers until it expires.",
-      fix: "Stop retrying when acquire returns. If a late retry still acquires the key, delete the key.",
+      why: "The acquire call had returned without the lock, but one of its attempts was still pending. The key blocks all other workers until it expires.",
+      fix: "Cancel pending attempts when acquire returns. If a late attempt still writes the key, delete the key.",
       suspicion: true,
       timed: true,
     },
@@ -149,21 +151,23 @@ function orphan(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
     (fault.effects.link !== undefined && !fault.effects.hitsOneCommand) ||
     fault.effects.worker === "stopped" ||
     fault.effects.worker === "blocked";
+  const renewals = entry.changes.filter(
+    (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
+  );
+  // After a reconnect, a client resends a renewal that was in flight when the job ended. That starts one more lease.
+  const isCutOff = round
+    .faultsDuring({ startNs: unheld.startNs, endNs: unheld.startNs }, entry.written.worker)
+    .some(({ effects }) => effects.link ?? effects.server);
+  const resentNs = (isCutOff && renewals[0]?.atNs) || 0;
+  const stalledNs = totalOverlapNs(unheld, faultWindows(round.index).filter(isStall));
   const overdue = {
-    startNs:
-      unheld.startNs +
-      leaseNs +
-      expiryGraceNs(round) +
-      totalOverlapNs(unheld, faultWindows(round.index).filter(isStall)),
+    startNs: Math.max(unheld.startNs + stalledNs, resentNs) + leaseNs + expiryGraceNs(round),
     endNs: unheld.endNs,
   };
   if (overdue.endNs <= overdue.startNs) return undefined;
   const blocked = findBlockedAcquire(round, name, overdue);
   const last = findLastKeyChange(entry);
   const stood = `On node ${entry.node}, the key for ${name} remained for ${formatNanoseconds(unheld.endNs - unheld.startNs)} although nobody held the lock`;
-  const renewals = entry.changes.filter(
-    (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
-  );
   const found = {
     atNs: overdue.startNs,
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
@@ -193,6 +197,13 @@ function orphan(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
       ...found,
       tag: "orphan lock: no TTL",
       isHarmless: !blocked,
+      ...(entry.written.ttlMs !== null && {
+        diagnosis: () =>
+          provenCause(
+            `${last.event.detail.command} removed the key's TTL.`,
+            "Give the key a TTL whenever you change it.",
+          ),
+      }),
       message: () => `${stood}. It has no TTL after ${formatCommand(last.event)}.`,
     };
   }
@@ -367,6 +378,8 @@ function commandsAfterRelease(round: LockRound, hold: LockHold): [Anomaly] | und
       tag: "hygiene: renewal after release",
       atNs: round.timeOf(late),
       executions: [execution],
+      // A read need not come from a renewal timer.
+      ...(keyChangeOf(late.detail).kind === "read" && { diagnosis: () => undefined }),
       message: () =>
         `${workerName(execution)} sent ${formatCommand(late)} ${formatNanoseconds(round.timeOf(late) - returned.atNs)} after its release had returned.`,
       notes: () => [

@@ -2,7 +2,7 @@ import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, overlapsInterval, workerPauseAt } from "../../history/fault-windows.ts";
 import { expiryNsOf, findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { eventLoopDelayMs } from "../../history/round-index.ts";
-import { isDirectClientCommand } from "../../history/trace-events.ts";
+import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import {
   type AnnotatedEvent,
   type Anomaly,
@@ -18,7 +18,7 @@ import {
 import { LOSS_SIGNAL_GRACE_NS, longestCpuWaitMs, signalsLostLock } from "./exclusion.ts";
 import { explainMissingRenewal, findFailedRenewal } from "./failed-renewal.ts";
 import type { LockHold } from "./holds.ts";
-import type { LockRound } from "./round.ts";
+import { type LockRound, SAME_CALL_NS } from "./round.ts";
 import { hasRelativeTtl } from "./valid-grant.ts";
 
 export const renewalChecker: LockPropertyChecker = {
@@ -33,7 +33,7 @@ export const renewalChecker: LockPropertyChecker = {
     "renewal: stopped by an error": {
       title: "The lock stopped renewing its key after one error",
       why: "One renewal got an error reply, and the lock did not try again although Redis was available.",
-      fix: "Catch errors inside the renewal loop, and keep renewing until the release. A retry must come before the key expires.",
+      fix: "Keep renewing after an error, until the release. A retry must come before the key expires.",
       timed: true,
     },
     "renewal: no time to retry": {
@@ -50,7 +50,7 @@ export const renewalChecker: LockPropertyChecker = {
     "renewal: not resumed": {
       title: "The lock did not resume renewing after a fault, and its key expired during the job",
       why: "The fault ended in time to save the key, but no further renewal reached Redis.",
-      fix: "Catch errors inside the renewal loop, and retry before the key expires.",
+      fix: "Keep renewing after an error, and retry before the key expires.",
       suspicion: true,
     },
     "renewal: shortened lease": {
@@ -74,7 +74,6 @@ export const renewalChecker: LockPropertyChecker = {
     "hygiene: too many commands": {
       title: "The lock sent too many commands to Redis",
       why: "One use of the lock exceeded the limit per server: 10 commands, plus 10 for each TTL period that the lock was held.",
-      fix: "Renew after a third of the TTL, and wait between retries.",
       suspicion: true,
     },
     "hygiene: lost after release": {
@@ -231,11 +230,18 @@ function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {
   const failed = signalsLostLock(round, hold) ? undefined : findFailedRenewal(round, hold);
   if (!failed) return undefined;
   const { error, key, hasStopped } = failed;
+  // If an earlier renewal had left the TTL unchanged, the key would have expired without the error, too.
+  const leasedNs = findLastLeaseChange(key).atNs;
+  const isEarlier = (event: CommandEvent): boolean =>
+    round.timeOf(event) > leasedNs + SAME_CALL_NS && round.timeOf(event) < error.atNs - SAME_CALL_NS;
+  if (!hasStopped && round.renewalsOf(hold).some(isEarlier)) return undefined;
+  const tag = hasStopped ? "renewal: stopped by an error" : "renewal: no time to retry";
+  const { why, fix } = renewalChecker.classes[tag]!;
   const message = () =>
     `A renewal of ${hold.key} by ${workerName(hold.execution)} got an error reply. The key expired ${formatNanoseconds(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
   return anomalyOf(
     hold,
-    { tag: hasStopped ? "renewal: stopped by an error" : "renewal: no time to retry", atNs: key.endNs, message },
+    { tag, atNs: key.endNs, message, diagnosis: () => observation(why, fix) },
     [error, "this renewal fails"],
     [key.end?.event, "no renewal has followed"],
     [hold.endEvent, "the job ends"],

@@ -334,7 +334,7 @@ export class LockRound {
       this.commandsOn(key, { startNs: endNs, endNs: startNs }).some(({ detail }) => detail.worker === execution.worker);
     const written = this.entriesNamed(key).filter(
       (entry) =>
-        entry.startNs >= calledNs &&
+        (entry.requestedBy ? this.timeOf(entry.requestedBy) + this.errorNs : entry.startNs) >= calledNs &&
         entry.startNs <= startNs + errorNs + this.errorNs &&
         !this.holders.has(entry) &&
         (entry.written.worker === undefined ? hasToken(entry) : entry.written.worker === execution.worker) &&
@@ -422,7 +422,7 @@ export class LockRound {
 }
 
 /** Redis commands within this time after a lock call are attributed to that call. */
-const SAME_CALL_NS = 20e6;
+export const SAME_CALL_NS = 20e6;
 /** The longest gap between Redis commands that are attributed to the same Lua script. */
 const ONE_SCRIPT_NS = 20e3;
 

@@ -2,8 +2,7 @@ import type { Limit } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { faultWindows, isInterruptingFault, listDataLossOrClockFaults } from "../../history/fault-windows.ts";
 import { findingTag } from "../../results/causes.ts";
-import type { Anomaly, LockPropertyChecker } from "./checker.ts";
-import type { ClassifiedAnomaly } from "./findings.ts";
+import type { Anomaly, ClassifiedAnomaly, LockPropertyChecker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 export interface ClassifyAnomalyOptions {

@@ -16,7 +16,7 @@ import {
 } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
-import { type LockRound, lockNameOf } from "./round.ts";
+import { type LockRound, lockNameOf, SAME_CALL_NS } from "./round.ts";
 import { findExpiredSiblingKey, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
@@ -33,6 +33,9 @@ export interface OverlappingHolders {
   /** All simultaneous holders of the lock, including the one that acquired it last. */
   holders: readonly LockHold[];
 }
+
+const AWAIT_ADVICE =
+  "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.";
 
 /** Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their keys. */
 export function explainSecondHolder(round: LockRound, overlap: OverlappingHolders): OverlapExplanation {
@@ -79,16 +82,15 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
     other.execution.worker === hold.execution.worker &&
     other.endNs <= by.atNs &&
     round.decidingKeyOf(other)?.end?.how === "expired";
+  // A wrapper that does not await its job releases the key as soon as the job has begun.
+  const isAtOnce = by.atNs - hold.startNs < SAME_CALL_NS + round.errorNs;
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
       ? observation(
           `${by.event.detail.command} does not check who owns the key. An earlier job of this worker had also held the lock, until its key expired.`,
           "Compare the token and delete the key in one Lua script.",
         )
-      : observation(
-          "The lock released the key before the job had finished.",
-          "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
-        );
+      : observation("The lock released the key before the job had finished.", isAtOnce ? AWAIT_ADVICE : undefined);
   const reason = `${who} had deleted its own key with ${formatCommand(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
 }

@@ -28,6 +28,9 @@ import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { findCausingClockFault } from "./takeover.ts";
 
+export const FAIL_CLOSED_ADVICE =
+  "Grant the lock only if Redis answers OK. After an error or a timeout, skip the job or rethrow.";
+
 export const validGrantChecker: LockPropertyChecker = {
   property: "valid grant",
   classes: {
@@ -44,6 +47,11 @@ export const validGrantChecker: LockPropertyChecker = {
     "validity: another's key": {
       title: "The lock was granted while another worker's key was in Redis",
       why: "The acquire call reported success without writing its own key.",
+    },
+    "validity: no OK": {
+      title: "The lock was granted without an OK from Redis",
+      why: "After a fault, acquire reported success although Redis had not confirmed its key.",
+      suspicion: true,
     },
     "validity: unlocked retry": {
       title: "The lock retried a failed job after it had released its key",
@@ -134,8 +142,11 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const ignoresReply = () => {
     const lacksTtl = rival && findLastKeyChange(rival).ttlMs === null;
     const fix = [
-      "Grant the lock only if Redis answers OK.",
-      ...(fault && !fault.effects.clock ? ["After an error or a timeout, skip the job or rethrow."] : []),
+      fault && !fault.effects.clock
+        ? FAIL_CLOSED_ADVICE
+        : sent?.detail.client === "lua"
+          ? `Make the script return the result of its ${sent.detail.command}, and grant the lock only if that succeeded.`
+          : "Grant the lock only if Redis answers OK.",
       ...(lacksTtl ? ["Let Redis expire a dead holder's key: SET key token NX PX ttl."] : []),
     ].join(" ");
     if (sent && nodes === 1)

@@ -77,6 +77,8 @@ async function removeLeftovers(finding: Finding, { schedule, played, play }: Exp
       (entry) => entry.written.event.detail === first.written.detail && round.holderOf(entry),
     );
     if (isProvenCause(finding.diagnosis) && (first.kind === "key" || isLockKey)) continue;
+    // Removing a holder's key always unblocks the others, so that rerun does not explain why a release missed the key.
+    if (isLockKey && !outlastsLease(round, first) && first.ending === "returned") continue;
     const again = await play(schedule, { removed });
     if (again && isCured(finding, again) && again.round.holds.some(({ startNs }) => startNs > first.sinceNs))
       return blameLeftover(finding, first, round);

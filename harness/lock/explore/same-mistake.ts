@@ -70,10 +70,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
       hasFinding(seen, ...KEYLESS_GRANT_TAGS) ||
       // A lock that ignores a refusal does so in every schedule, but the checks cannot prove it if the key is the worker's own, or
       // that of a dead holder.
-      (known.schedule.faults.length === 0 && hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis) ||
-      // Two holders while Redis is out of memory also indicate a lock granted without its key, although the trace then shows no key
-      // to prove it.
-      (hasFault(seen, "redis-oom") && hasRoot(seen, "exclusion: broken promise")),
+      (known.schedule.faults.length === 0 && hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis),
   },
   {
     tags: ["exclusion: same holder"],

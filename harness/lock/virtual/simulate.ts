@@ -6,7 +6,7 @@ import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-pl
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
-import type { Journal } from "../../history/journal.ts";
+import type { Journal, JournalEntry } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import { simulatedFault } from "../../simulation/servers/server-faults.ts";
 import { SimulatedServer } from "../../simulation/servers/servers.ts";
@@ -210,6 +210,13 @@ function packagesWithTimers({ timerOrigins }: VirtualProcess): string[] {
   return [...new Set(packages)].filter((name) => name !== "holdfast");
 }
 
+/** Adds what only a simulation knows to an event: who left timers open, and for how long a grant was preceded by no reply. */
+function withSimulatedFacts({ op, phase, detail }: JournalEntry, process: VirtualProcess): HistoryEvent["detail"] {
+  if (detail?.leftOpen) return { ...detail, leftBy: packagesWithTimers(process) };
+  const silentForNs = process.time.nowNs - process.lastReceivedNs;
+  return op === "acquire" && phase === "ok" && silentForNs > 0 ? { silentForNs, ...detail } : detail;
+}
+
 /** An unbuffered journal for a simulated process. It records nothing once the process has ended. */
 function journalOn(
   process: VirtualProcess,
@@ -239,7 +246,7 @@ function journalOn(
       wallMs: entry.wallMs,
       validUntilMs: entry.validUntilMs,
       error: entry.error,
-      detail: entry.detail?.leftOpen ? { ...entry.detail, leftBy: packagesWithTimers(process) } : entry.detail,
+      detail: withSimulatedFacts(entry, process),
     };
     onEvent(event as unknown as HistoryEvent);
   };

@@ -84,6 +84,8 @@ export function startSimulatedWorker(
   async function connect(): Promise<readonly KeyTemplate[] | null> {
     const workloads = await startProcess(worker);
     const journal = world.journalOf(process, worker, incarnation);
+    process.onConfusedClient = (confusedClient) =>
+      journal.record({ op: "sample", phase: "info", detail: { confusedClient } });
     connected = await connectWorker(
       assignment,
       queue ? { ...workloads, createConsumer: queue.createConsumer } : workloads,

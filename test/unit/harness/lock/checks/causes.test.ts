@@ -18,10 +18,10 @@ const reset = (target) => [
 ];
 
 test.each([
-  ["client:1", /^Catch errors/],
+  ["client:1", /^One error/],
   ["client:2", /^Keep renewing/],
 ])(
-  "the advice for a lock that stopped renewing is to catch errors only if the holder's own connection was reset (reset of %s)",
+  "the advice for a lock that stopped renewing names an error only if the holder's own connection was reset (reset of %s)",
   (target, fix) => {
     expect(found([renewsOnlyAtFirst, reset(target)])[0].diagnosis.fix).toMatch(fix);
   },

@@ -26,7 +26,7 @@ const TWO_HOLDERS = "exclusion: broken promise";
 test("granting a lock after a Redis error and ceasing to renew after one are reported as separate bugs", () => {
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
   expect(isSymptomOfSameBug(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
-  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["validity: no OK", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
   expect(isSymptomOfSameBug(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(
     true,
   );

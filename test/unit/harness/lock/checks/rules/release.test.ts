@@ -422,16 +422,22 @@ describe("the key of a refused acquire", () => {
     [[pause, cleanUp(1, "t9")], QUORUM],
     [[cleanUp(1)], QUORUM],
   );
+  const lostReply = during("reset", "client:2", 2_005, 2_007);
   rule(
-    "a key left by a refused acquire is blamed on a retry only if the command was sent again",
+    "a key left by a refused acquire is blamed on a retry only if the command was sent again during a fault",
     (more) => cause([call, set(2_005), more]),
-    [set(2_008), has("proven: The command was retried")],
-    [sent(2, 2_008, "GET k1"), has("the key was not deleted")],
-    [sent(3, 2_008, "SET k1 t2 NX PX 1000"), has("the key was not deleted")],
+    [[lostReply, set(2_008)], has("proven: The command was retried")],
+    [set(2_008), has("the key was not deleted")],
+    [[lostReply, sent(2, 2_008, "GET k1")], has("the key was not deleted")],
+    [[lostReply, sent(3, 2_008, "SET k1 t2 NX PX 1000")], has("the key was not deleted")],
   );
   test("the messages and timelines reported for keys left by a refused acquire match the snapshot", () =>
     expect(
-      [story([call, set(2_005), set(2_008)]), story([call, set(2_100)]), story([call, set(2_005)], three)].join("\n\n"),
+      [
+        story([call, lostReply, set(2_005), set(2_008)]),
+        story([call, set(2_100)]),
+        story([call, set(2_005)], three),
+      ].join("\n\n"),
     ).toMatchSnapshot());
 });
 
