@@ -55,7 +55,7 @@ export function explainViolation(
     const { answer, waitedMs } = seen.probe!;
     return [
       `${subject} no longer works: it gets ${formatStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
-      "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never returned to its pool.",
+      "Without the fault, the same call succeeds.",
     ];
   }
   const [reused] = seen.reusedKeys ?? [];

@@ -117,10 +117,10 @@ export class RecordedRequestSource implements ActionSource {
   get leftOut(): string[] {
     const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
+      ...(failedTests ? [`the remaining requests of ${failedTests} that failed`] : []),
       "races between different requests, unless they follow each other and change the same row (use --scenario for those)",
       "requests that run the same statements as an earlier request, except the last one to succeed before a rejection",
       ...(untestedWrites.length > 0 ? [`writes that no tested request sent (${untestedWrites.join(", ")})`] : []),
-      ...(failedTests ? [`the remaining requests of ${failedTests} that failed`] : []),
       ...(refused.length > 0
         ? [`routes that got only errors in the tests (${redactAndTruncate(refused.join(", "), 300)})`]
         : []),

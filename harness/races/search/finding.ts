@@ -1,6 +1,5 @@
 // Turns the diff between a tested run and a sequential run into a reportable violation, with a message and the statements that caused it.
 
-import { basename } from "node:path";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
@@ -9,7 +8,6 @@ import { shareAnyResource, toTableId } from "../../service/data/access.ts";
 import { describeReusedKey } from "../../service/providers/idempotency-keys.ts";
 import { formatJobLabel, formatTestCaseName, isRedelivered, type ScenarioTrial } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
-import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeDeadlock } from "./deadlock.ts";
@@ -17,6 +15,7 @@ import { explainDuplicateJob, findDuplicatedLine } from "./job-findings.ts";
 import { explainJobPair } from "./job-pair-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
+import { diagnoseReadThenWrite } from "./read-then-write.ts";
 
 export function findTestedProperty({ actions, mode }: ScenarioTrial): string {
   if (isRedelivered({ mode })) return IDEMPOTENT;
@@ -57,7 +56,8 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const entries = run.timeline?.entries ?? [];
   const { isJobPair } = profiler.outline;
   const isRequestRace = trial.actions.length === 2 && !isJobPair;
-  const pattern = describeDeadlock(entries) ?? (isRequestRace ? describeRacePattern(entries) : undefined);
+  const deadlock = describeDeadlock(entries);
+  const race = isRequestRace && !deadlock ? diagnoseReadThenWrite(entries) : undefined;
   const duplicate = isJobPair
     ? explainJobPair(profiler, judged)
     : isRedelivered(trial)
@@ -74,13 +74,14 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     message: [
       ...explainViolation(trial, run.outcome!, ruling, { additions, job }),
       ...(duplicate ? [] : (run.outcome!.reusedKeys ?? [])).map(describeReusedKey),
-      pattern,
+      deadlock,
+      race && `${race.cause} ${race.fix}`,
       ofJob,
       profiler.outline.recorded?.origin,
     ]
       .filter(Boolean)
       .join("\n"),
-    fix: duplicate?.fix ?? Object.values(RACE_FIX_BY_SQL_VERB).find((fix) => pattern?.endsWith(fix)),
+    fix: duplicate?.fix ?? race?.fix,
     ...(duplicate && { place: findDuplicatedLine(entries, ruling) }),
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
@@ -110,29 +111,6 @@ export function haveDifferentSourceLines(one: ConfirmedViolation, other: Confirm
 
 export const affectsOtherTables = ({ subjects }: Violation, other: Violation): boolean =>
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
-
-const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
-  INSERT:
-    "Use a unique index with ON CONFLICT. To enforce a maximum count, lock a shared row with FOR UPDATE before the read.",
-  UPDATE: "Use a single conditional UPDATE, or SELECT … FOR UPDATE in a transaction.",
-  DELETE: "Continue only if the DELETE has removed a row.",
-};
-
-/** Describes a read-then-write race and its usual fix, if the statements show that both requests read a table before either wrote it. */
-function describeRacePattern(entries: readonly RecordedTimelineEntry[]): string | undefined {
-  const commands = skipHelperStackFrames(entries).filter(({ kind }) => kind === "command");
-  const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
-  const verb = paused.split(" ", 1)[0]!;
-  const statements = commands.filter(({ touches }) => touches?.includes(table));
-  const firstWrite = statements.findIndex(({ text }) => !text.startsWith("SELECT"));
-  const reads = statements.slice(0, firstWrite).filter(({ text }) => !/ FOR (NO KEY )?UPDATE/i.test(text));
-  const writes = statements.filter(({ text }) => text.startsWith(verb));
-  const isByBoth = (own: readonly RecordedTimelineEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
-  if (!RACE_FIX_BY_SQL_VERB[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
-  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}. ${RACE_FIX_BY_SQL_VERB[verb]}`;
-}
-
-const formatSourceLine = ({ place }: RecordedTimelineEntry): string => (place ? ` (${basename(place)})` : "");
 
 /** Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses with correct data. */
 export function rankSeverity({ property, rank }: Violation): number {

@@ -63,10 +63,7 @@ export function listRoutes(
       ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
       : undefined;
   };
-  return profilers.flatMap((profiler) => {
-    const [row, origin] = [gradeRoute(profiler), profiler.outline.recorded?.origin];
-    return row && origin ? { ...row, detail: [row.detail, origin].filter(Boolean).join(" ") } : (row ?? []);
-  });
+  return profilers.flatMap((profiler) => gradeRoute(profiler) ?? []);
 }
 
 export const createUntestedRouteRow = (route: string): HttpRouteOutcome => ({
