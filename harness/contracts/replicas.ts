@@ -115,6 +115,8 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   };
   /** The longest time that a replica may stay offline. 0: long absences are not tested. Default: no limit. */
   maxOfflineMs?: number;
+  /** The most changes that a replica makes before it syncs. 0: a backlog is not tested. Default: 1,100. */
+  maxBacklog?: number;
   /** How far the wall clocks may differ or step back. 0: they are right. Default: no limit. */
   maxClockSkewMs?: number;
   /** True: a sync may take back what the only writer saw, as when the server refuses a change. */

@@ -58,6 +58,8 @@ const FIRST_GENERATOR_BY_RULE = {
    * for a sync to start.
    */
   ignoresIdleTimers: 9,
+  /** A search ends with a large backlog. That schedule has an index of its own, so no other schedule changed when it was added. */
+  hasBacklog: 9,
 } as const;
 
 export type GeneratorRules = Readonly<Record<keyof typeof FIRST_GENERATOR_BY_RULE, boolean>>;

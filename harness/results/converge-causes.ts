@@ -62,8 +62,12 @@ export function findingKeyOfFailure({
   };
 }
 
+/** An upload that is never repeated is one defect, whether its request was lost or its device was offline. */
+const listTriggers = (failure: ConvergeFailure): string[] =>
+  listNeeds(failure).map((need) => (need === "offline" && failure.harm?.fate === "upload lost" ? "loss" : need));
+
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
-  listNeeds(other).every((need) => listNeeds(failure).includes(need));
+  listTriggers(other).every((need) => listTriggers(failure).includes(need));
 
 /** When this many CRDT fields of one type fail, they are reported as one defect in the type's shared code. */
 const SHARED_BY_FIELDS = 3;

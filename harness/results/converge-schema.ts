@@ -81,6 +81,8 @@ const harmedValueSchema = z.object({
   /** For a tie: the competing value, and the timestamp fields that both writes share. */
   rival: z.string().optional(),
   stamp: z.string().optional(),
+  /** True if the messages do not show the usual cause of this fate, so that its usual fix may not help. */
+  isAmbiguous: z.boolean().optional(),
 });
 export type HarmedValue = z.infer<typeof harmedValueSchema>;
 
@@ -131,6 +133,8 @@ const convergeFailureSchema = z.object({
   harm: harmedValueSchema.optional(),
   /** A replica whose requests in the final sync were all refused, and the last refusal's reason. */
   lockedOut: z.object({ region: z.int(), reason: z.string() }).optional(),
+  /** True if a browser answered from its HTTP cache, but the same steps also fail without the cache. */
+  failsWithoutCache: z.boolean().optional(),
   /** The initial value of a new replica, as text. */
   valueAtStart: z.string().optional(),
   /** Each replica's value at the time of the failure, as text. */

@@ -32,6 +32,7 @@ test("every example in the help works as pasted", async () => {
   mkdirSync(join(folder, ".config/fish/completions"), { recursive: true });
   const locks = JSON.stringify(resolve("dist/workloads/locks/set-nx.js"));
   writeFileSync(join(folder, "my-lock.ts"), `import locks from ${locks};\nexport default locks["set-nx"];\n`);
+  cpSync("test/fixtures/converge/apps/notes.mjs", join(folder, "notes.replicas.mjs"));
   // Some examples read the latest result, so create one with a short run without faults.
   const run = await harness([
     "lock",

@@ -8,6 +8,7 @@ export const command = defineCommand({
   options: convergeOptionTable,
   firstOptions: ["crdt", "regions", "time", "schedules", "seed", "exhaustive", "emitTest", "out", "dryRun"],
   examples: [
+    { command: "converge --crdt ./notes.replicas.mjs", does: "tests the sync code in your own file" },
     { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
     {
       command: "converge --crdt row-lww --schedules 200 --seed 7",

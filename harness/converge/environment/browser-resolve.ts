@@ -26,14 +26,20 @@ export function resolveForBrowser(name: string, from: string, way: "import" | "r
   if (manifest === undefined) return file;
   const locate = (path: string) => tryOr(() => resolveFile(`./${path}`, manifest.path, way), undefined);
   if (manifest.main && name === packageNameOf(name) && isPackage) return locate(manifest.main) ?? file;
-  const [, target] = [...manifest.replacements].find(([source]) => locate(source) === file) ?? [];
-  return target === undefined ? file : target && (locate(target) ?? file);
+  const findTarget = (path: string) => [...manifest.replacements].find(([source]) => locate(source) === path)?.[1];
+  // Bundlers prefer `module` to `main`, so a package may declare replacements only for the files of its `module` build.
+  const isEntry = isPackage && name === packageNameOf(name) && findTarget(file) === undefined;
+  const chosen = (isEntry && manifest.module && locate(manifest.module)) || file;
+  const target = findTarget(chosen);
+  return target === undefined ? chosen : target && (locate(target) ?? chosen);
 }
 
 /** The `browser` field of a package.json, which is either a main file or a map of replacements. */
 interface BrowserManifest {
   path: string;
   main: string | undefined;
+  /** The ES module build of a package with replacements. Without them, that build is equivalent to `main`. */
+  module: string | undefined;
   replacements: ReadonlyMap<string, string | false>;
 }
 
@@ -41,7 +47,14 @@ function readManifest(file: string): BrowserManifest | undefined {
   const folder = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/.exec(file)?.[0];
   if (folder === undefined) return undefined;
   const path = join(folder, "package.json");
-  const { browser, exports } = Object(tryReadJsonFile(path));
+  const { browser, exports, module } = Object(tryReadJsonFile(path));
   const main = typeof browser === "string" && !exports ? browser : undefined;
-  return { path, main, replacements: new Map(browser instanceof Object ? Object.entries(browser) : []) };
+  const replacements = new Map<string, string | false>(browser instanceof Object ? Object.entries(browser) : []);
+  const replacesFiles = [...replacements.keys()].some((source) => source.startsWith("."));
+  return {
+    path,
+    main,
+    module: replacesFiles && !exports && typeof module === "string" ? module : undefined,
+    replacements,
+  };
 }

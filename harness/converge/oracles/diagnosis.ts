@@ -216,7 +216,7 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   offline: { cause: "This counterexample requires a device that is offline." },
   "repeated request": {
     cause: "This counterexample requires a request that arrives twice.",
-    fix: "Make the server's handler idempotent.",
+    fix: "Make the server ignore a request that it has already applied, for example by a request id. Even an idempotent write can undo a later one.",
   },
   duplicate: {
     cause: "This counterexample requires a message that arrives twice.",
@@ -233,7 +233,7 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 };
 
 export const LOST_UPDATE_FIX =
-  "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
+  "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately.";
 
 /** Diagnoses an application's failure from the faults that its counterexample requires, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
@@ -244,12 +244,12 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   const byMessages = diagnoseByMessages(failure);
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);
-  if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
+  if (byMessages && harm.fate === "upload lost" && harm.isAmbiguous) return joinCauses([byNeeds, byMessages]);
   // If the failure needs no fault, omit the generic diagnosis in favour of the one that traces the lost or resurrected value. The
   // generic one advises declaring that the server removes data, which would only hide a resurrected value.
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
-  return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };
+  return { ...joinCauses([isReplaced ? undefined : byNeeds, traced])!, title: traced.title };
 }
 
 function diagnoseLockout(
@@ -279,7 +279,10 @@ function diagnoseByMessages({ oracle, about, steps }: ConvergeFailure): LikelyCa
       cause: "No data is lost in this counterexample.",
       fix: "If users may see such a revert, declare `syncChangesView: true`.",
     };
-  if (oracle === "DIVERGED" && steps.some(({ kind, refused }) => kind === "exchange" && refused))
+  if (
+    oracle === "DIVERGED" &&
+    steps.some(({ kind, refused }) => kind === "exchange" && refused && refused !== "Not Found")
+  )
     return { cause: "A message is refused even in the final exchange." };
   return undefined;
 }
@@ -295,10 +298,21 @@ function adviseOnMember(member: string): string[] {
 function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   const absence = steps.find(({ kind }) => kind === "absence");
+  const backlog = steps.find(({ kind }) => kind === "backlog");
+  if (backlog) {
+    return {
+      cause: `The failure appears after a large backlog (${backlog.text}).`,
+      fix: "Look for a page size or a limit that this many changes exceed. If you support only smaller backlogs, declare the largest as `maxBacklog`.",
+    };
+  }
   if (absence && needs.includes("absence") && !shrinkingCutShort) {
+    const isRemovalLost = failure.harm?.fate === "resurrected" || failure.harm?.fate === "removal missed";
+    const keepRemovals = isRemovalLost
+      ? "If you purge tombstones or log entries, make a replica that returns too late reload everything and keep its unsent changes. "
+      : "";
     return {
       cause: `The failure requires a long absence: ${absence.text}, which is about the shortest absence that fails.`,
-      fix: "If you purge tombstones or log entries, make a replica that returns too late reload everything and keep its unsent changes. If you support only shorter absences, declare the longest as `maxOfflineMs`.",
+      fix: `${keepRemovals}If you support only shorter absences, declare the longest as \`maxOfflineMs\`.`,
     };
   }
   if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined) {
@@ -314,7 +328,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: "When a response arrives, merge it with the current local data, and keep every edit that the request did not contain.",
     };
   }
-  if (steps.some(({ kind }) => kind === "cache")) {
+  if (steps.some(({ kind }) => kind === "cache") && !failure.failsWithoutCache) {
     return {
       cause: "The browser answered a request from its HTTP cache, so that request never reached the server.",
       fix: 'Respond with `Cache-Control: no-cache`, or pass `cache: "no-store"` to fetch().',

@@ -6,7 +6,7 @@ export function describeHarm(
   harm: HarmedValue,
   regionIds: readonly string[],
 ): { title: string; cause: string; fix?: string | undefined } {
-  const { fate, isDuringSync, rival, stamp } = harm;
+  const { fate, isDuringSync, rival, stamp, isAmbiguous } = harm;
   const [value, writer, reader] = [`"${harm.value}"`, regionIds[harm.writer], regionIds[harm.reader]];
   const when = isDuringSync ? " made during a sync" : "";
   switch (fate) {
@@ -15,26 +15,28 @@ export function describeHarm(
         title: `An edit${when} never left its device`,
         cause: `${writer} wrote ${value}${isDuringSync ? " while it was waiting for a reply" : ""}, and never sent it.`,
         fix: isDuringSync
-          ? "When a reply arrives, clear or replace only the changes that were sent before it."
+          ? "Queue an edit even while a sync runs. When a reply arrives, clear or replace only the changes that were sent before it."
           : undefined,
       };
     case "upload lost":
       return {
         title: "An edit was never delivered after its upload had failed",
-        cause: `No upload of ${value} succeeds, and ${writer} does not send it again.`,
-        fix: "Retry an upload until the server has acknowledged it.",
+        cause: `No upload of ${value} succeeds${isAmbiguous ? `, although ${writer} keeps trying` : `, and ${writer} does not send it again`}.`,
+        fix: isAmbiguous ? undefined : "Retry an upload until the server has acknowledged it.",
       };
     case "overwritten":
       return {
         title: "One device's upload replaced another's",
         cause: `${writer} uploaded ${value}, and another device then wrote to the same URL without it.`,
-        fix: "Make the upload conditional, for example with If-Match, and download and merge again if it is refused.",
+        fix: isAmbiguous
+          ? undefined
+          : "Make the upload conditional, for example with If-Match, and download and merge again if it is refused.",
       };
     case "tie":
       return {
         title: "Devices disagree on two writes with equal timestamps",
-        cause: `${value} and "${rival}" both have ${stamp}.`,
-        fix: "Break ties in the same way everywhere, for example by the writer's id.",
+        cause: `${value} and "${rival}" both have ${stamp}.${isAmbiguous ? ` No message that reaches ${writer} contains "${rival}".` : ""}`,
+        fix: isAmbiguous ? undefined : "Break ties in the same way everywhere, for example by the writer's id.",
       };
     case "reverted":
       return {

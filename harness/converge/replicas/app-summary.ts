@@ -5,12 +5,14 @@ import { type Application, canRestartReplicas } from "./application.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { warnOfMissingApi } from "./missing-apis.ts";
+import { BACKLOG_CHANGES } from "./steps.ts";
 
-export function summarizeAppForReport({ adapter, hasServer, capabilities }: World) {
+export function summarizeAppForReport({ adapter, hasServer, capabilities, rules }: World) {
   const { fifo, causal, survivesDuplicates } = capabilities;
   const { definition, actions, losesMessages, profile } = adapter.application!;
   const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;
+  const { maxBacklog = BACKLOG_CHANGES } = definition;
   const sometimes: (SituationKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
@@ -25,6 +27,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
     maxClockSkewMs !== undefined && `clocks that differ by more than ${maxClockSkewMs} ms (maxClockSkewMs)`,
     definition.maxOfflineMs !== undefined &&
       `a replica that is offline for more than ${definition.maxOfflineMs} ms (maxOfflineMs)`,
+    maxBacklog < BACKLOG_CHANGES && `a backlog of more than ${maxBacklog} changes (maxBacklog)`,
     syncChangesView && "whether a sync changes the only writer's view (syncChangesView)",
   ];
   return {
@@ -32,6 +35,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
     regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => getReplicaId(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
+    testsBacklog: rules.hasBacklog && maxBacklog > 0,
     switchedOff: [],
     warnings: profile?.missingApis.map(warnOfMissingApi) ?? [],
   };

@@ -59,6 +59,7 @@ const definitionSchema = z.object({
   network: networkSchema
     .extend({ repeatsRequests: z.boolean().optional(), retriesRejected: z.boolean().optional() })
     .optional(),
+  maxBacklog: z.int().nonnegative().optional(),
   maxOfflineMs: z.number().nonnegative().optional(),
   maxClockSkewMs: z.number().nonnegative().optional(),
   syncChangesView: z.boolean().optional(),

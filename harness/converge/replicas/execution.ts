@@ -73,6 +73,8 @@ export class ScheduleExecution {
    * baseline reruns share this object.
    */
   deadline: { atMs: number; wasMissed: boolean } | undefined;
+  /** True during a large backlog, in which the views are not read. */
+  skipsViews = false;
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
   private earliestMs: number;
@@ -157,7 +159,7 @@ export class ScheduleExecution {
   }
 
   /**
-   * Performs one step. Full syncs and long offline periods are handled by `performStep` instead. Returns false if the step was a
+   * Performs one step. Full syncs, backlogs and long offline periods are handled by `performStep` instead. Returns false if the step was a
    * no-op.
    * @throws StaleStep if the step uses an action or option that the application no longer has
    */
@@ -225,7 +227,7 @@ export class ScheduleExecution {
     for (const device of devices.onlineReplicas) {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
       // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
-      if (!device.process.hasRun || device.isBusy) continue;
+      if (!device.process.hasRun || device.isBusy || this.skipsViews) continue;
       const read = () => this.readView(device);
       const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0 && world.rules.readsViewBesideSync;
       const outcome = mayFinishSync
@@ -284,7 +286,8 @@ export class ScheduleExecution {
     if (this.actions === 0 || this.world.hasChanged) return;
     // Record that the test changed data, since a test without changes proves nothing. Receiving the server's seed data does not count.
     this.world.hasChanged =
-      this.devices.application.profile?.initialData === undefined || this.step?.event === "action";
+      this.devices.application.profile?.initialData === undefined ||
+      ["action", "backlog"].includes(this.step?.event ?? "");
   }
 
   private readView({ app }: Device): unknown {
@@ -332,7 +335,8 @@ export class ScheduleExecution {
     const run = () => action.call(definition.actions, device.app, choices.pick);
     const runAndRead = () => andThen(run(), (result) => andThen(readIntermediateView(), () => result));
     const prepare = (): ApplicationCall => {
-      const logged = devices.stepLog?.addStep("operation", device.index, () => `${device.id}: ${choices.describe()}`);
+      const stepLog = this.skipsViews ? undefined : devices.stepLog;
+      const logged = stepLog?.addStep("operation", device.index, () => `${device.id}: ${choices.describe()}`);
       return {
         name: step.name,
         role: "action",

@@ -9,7 +9,7 @@ import type { ActionStep } from "./steps.ts";
  * Schedules with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after
  * every action.
  */
-const MAX_BASELINE_ACTIONS = 16;
+export const MAX_BASELINE_ACTIONS = 16;
 
 export interface ActionRecord {
   readonly step: ActionStep;

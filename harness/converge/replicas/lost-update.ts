@@ -1,6 +1,6 @@
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
-import { listKeysAndPrimitives } from "./copy.ts";
+import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
 import { identifyItem } from "./pick.ts";
@@ -47,6 +47,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
       serial: serial.map(({ views }) => views),
       alone: alone.map(({ views }) => views),
     };
+    if (removeSameItems(outcomes)) return world.coverage.count("concurrent pairs");
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
     if (world.rules.detectsLostFields)
       lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
@@ -58,6 +59,16 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   // rejected one.
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
     reportLostUpdate(execution, lost, serial, lostField);
+}
+
+/**
+ * True if both actions only removed the same items. Sequentially, an action that picks an item by its position would remove a second
+ * one, but the users meant the same.
+ */
+function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
+  const [had, has] = [listGeneratedStrings(before), listGeneratedStrings(concurrent)];
+  const isRemoval = had.some((value) => !has.includes(value)) && has.every((value) => had.includes(value));
+  return isRemoval && alone.every((views) => !differsFromAll(concurrent, views));
 }
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {

@@ -7,11 +7,19 @@ import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
+import { listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ArgumentPicker } from "./pick.ts";
 import { CLOCK_LAG_CHOICES_MS } from "./planned-steps.ts";
-import { type ActionStep, DELIVER_ALL_MESSAGES, makeFullSyncStep, makeWaitStep, type RecordedChoice } from "./steps.ts";
+import {
+  type ActionStep,
+  BACKLOG_CHANGES,
+  DELIVER_ALL_MESSAGES,
+  makeFullSyncStep,
+  makeWaitStep,
+  type RecordedChoice,
+} from "./steps.ts";
 
 /** What happens while a message of a sync is in flight: it is lost, a gateway responds with 503, the user edits, another replica edits and syncs, or the replica restarts. */
 type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
@@ -32,6 +40,9 @@ const MAX_TIMERS_BEFORE_SYNC = 4;
 const MAX_WAIT_FOR_SYNC_MS = 60_000;
 /** The wait steps of a 15-minute network outage. It is split up, because one wait step fires only a limited number of timers. */
 const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
+
+/** Each probe of an action takes four steps, and all must fit into the shortest schedule of the default length. */
+const MAX_PROBED_ACTIONS = 8;
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
@@ -115,6 +126,27 @@ export class OpeningPlanner {
     else if (experiment.kind === "outage") yield* this.outlastRetries(experiment.action);
     else if (experiment.kind === "edit after restart") yield* this.editAfterRestart(experiment.action);
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
+  }
+
+  /** Yields the steps of the schedule with a large backlog. It repeats the first action that adds data each time that it runs. */
+  *planBacklog(): Generator<RecordedStep, void> {
+    const { subject } = this;
+    const { actions } = this.execution.devices.application;
+    let [name] = actions;
+    yield* this.createSharedData();
+    for (const candidate of actions.slice(0, MAX_PROBED_ACTIONS)) {
+      const sizes: number[] = [];
+      while (sizes.length < 2) {
+        yield this.act(subject, candidate);
+        yield makeFullSyncStep(++this.lastId);
+        sizes.push(listKeysAndPrimitives(subject.view).length);
+      }
+      if (sizes[1]! <= sizes[0]!) continue;
+      name = candidate;
+      break;
+    }
+    const region = REGION_IDS[subject.index]!;
+    yield { event: "backlog", id: ++this.lastId, region, name: name!, count: BACKLOG_CHANGES };
   }
 
   /** Runs a sync that has data to push and to pull, and returns its number of messages. */

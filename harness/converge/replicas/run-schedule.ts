@@ -3,6 +3,7 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
 import { performAbsence } from "./absence.ts";
+import { performBacklog } from "./backlog.ts";
 import { definitionError } from "./definition.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
 import { ScheduleExecution } from "./execution.ts";
@@ -73,6 +74,7 @@ export function runAppSchedule(
 
 export function performStep(execution: ScheduleExecution, step: RecordedStep): boolean | Promise<boolean> {
   if (step.event === "rest") return performFullSync(execution, step);
+  if (step.event === "backlog") return performBacklog(execution, step);
   return step.event === "absence" ? performAbsence(execution, step) : execution.perform(step);
 }
 
@@ -82,6 +84,7 @@ export function performStep(execution: ScheduleExecution, step: RecordedStep): b
  */
 const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   action: KIND.operation,
+  backlog: KIND.operation,
   absence: KIND.cut,
   rest: KIND.send,
   sync: KIND.send,

@@ -70,7 +70,7 @@ export class SingleWriterCheck {
    * data.
    */
   mustSettleRevertBefore({ event }: RecordedStep): boolean {
-    return this.hasOpenRevert && (event === "action" || event === "absence" || event === "restore");
+    return this.hasOpenRevert && ["action", "backlog", "absence", "restore"].includes(event);
   }
 
   /** Fails the schedule if a reverted write has not been restored. Call it after a full sync. */

@@ -1,6 +1,7 @@
 // Decodes a randomly generated schedule, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
 import {
+  BACKLOG_OPENING,
   EVENT_KINDS,
   type EventKind,
   eventCount,
@@ -146,7 +147,8 @@ export class StepGenerator {
       devices.world.rules.leavesTimersPending && !isLong && schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
     const openingNumber = readOpeningNumber(schedule);
     if (openingNumber !== undefined) {
-      this.opening = new OpeningPlanner(execution, random).plan(openingNumber);
+      const planner = new OpeningPlanner(execution, random);
+      this.opening = openingNumber === BACKLOG_OPENING ? planner.planBacklog() : planner.plan(openingNumber);
       return;
     }
     if (devices.world.rules.hasAbsences && !isLong) this.planFirstSteps();
@@ -185,7 +187,8 @@ export class StepGenerator {
     const step = this.chooseStep(event);
     const { application, time } = this.devices;
     if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
-    if (step === undefined || !("id" in step) || step.event === "rest" || step.event === "absence") return step;
+    if (step === undefined || !("id" in step)) return step;
+    if (step.event === "rest" || step.event === "absence" || step.event === "backlog") return step;
     const maxTimers = this.draw(TIMERS_TO_FIRE_CHOICES[step.event === "sync" ? "sync" : "other"]);
     if (step.event === "sync")
       return { ...step, maxTimers, deliveries: this.draw([step.deliveries, DELIVER_ALL_MESSAGES]) };

@@ -9,6 +9,7 @@ import { copyMessage, listWrittenValues } from "./copy.ts";
 import { foldIdleRequests, joinRoundTrips } from "./fold-requests.ts";
 import type { ApiRequest } from "./network.ts";
 import { type Network, shortenUuids } from "./network.ts";
+import type { HttpRequest } from "./sandbox.ts";
 import { selectLines, type TimelineLine } from "./select-lines.ts";
 import { type TracedLine, traceHarmedValue } from "./trace-value.ts";
 import { listDifferences } from "./view-differences.ts";
@@ -66,6 +67,17 @@ export class StepLog {
   beginExchange(text: string): void {
     this.isExchanging = true;
     this.addStep("settle", 0, text);
+  }
+
+  addOfflineRequest(region: number, text: string, { url, body }: HttpRequest): void {
+    this.addStep("send", region, text);
+    this.lines.at(-1)!.unsentValues = listWrittenValues([url, Buffer.from(body).toString()]);
+  }
+
+  /** Logs a backlog as one step. The report omits its messages, as it does those of a full sync. */
+  beginBacklog(region: number, text: string): void {
+    this.addStep("backlog", region, text);
+    this.isExchanging = true;
   }
 
   /** Marks the latest step as having started while the previous step was still running. */
@@ -150,6 +162,8 @@ export class StepLog {
     if (!COMPARING_ORACLES.includes(oracle)) return {};
     const lockedOut = this.findLockout(comparedWith) ?? this.findLockout(region);
     if (lockedOut) return { lockedOut };
+    // Tracing a value needs the view after each action, which a backlog omits.
+    if (this.lines.some(({ step }) => step.kind === "backlog")) return {};
     const [wrong, right] = [this.views.get(region)?.at(-1), expectedViews?.[0] ?? expected];
     const differences = [
       ...listExtraValues(right, wrong).map((value) => ({ value, shownBy: comparedWith, lackedBy: region })),
@@ -175,7 +189,10 @@ export class StepLog {
       ({ step, request }) => request && step.kind === "exchange" && step.region === region,
     );
     const reason = replies.at(-1)?.step.refused;
-    return region && reason && replies.every(({ step }) => step.refused) ? { region, reason } : undefined;
+    // A 404 to a read says that there is no data yet.
+    const isRefused = ({ step, request }: StepLogLine): boolean =>
+      step.refused !== undefined && !(step.refused === "Not Found" && request?.http?.method === "GET");
+    return region && reason && replies.every(isRefused) ? { region, reason } : undefined;
   }
 
   /** Removes the sends of messages whose delivery the report omits. The sequence diagram would otherwise draw them as never delivered. */

@@ -83,16 +83,21 @@ export const appStepSchemas = [
   // Takes one replica offline for `ms`, while the others keep syncing. With `hasPunctualDay`, no timers are skipped on the last day,
   // so that daily jobs run.
   z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
+  // Runs one action `count` times, without a sync in between.
+  z.strictObject({ event: z.literal("backlog"), id, region, name: z.string(), count: wholeNumber.max(100_000) }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
 export type ActionStep = Extract<AppStep, { event: "action" }>;
 export type AbsenceStep = Extract<AppStep, { event: "absence" }>;
+export type BacklogStep = Extract<AppStep, { event: "backlog" }>;
 export type MessageId = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof messageIdFields>;
 export type RecordedChoice = z.infer<typeof recordedChoiceSchema>;
 export type ConcurrentCall = z.infer<typeof concurrentCallSchema>;
 export type CallDuringDelivery = z.infer<typeof callDuringDeliverySchema>;
 
+/** The size of a backlog. It exceeds the usual page sizes, of which 1,000 is the largest. */
+export const BACKLOG_CHANGES = 1_100;
 /** A limit on message deliveries that is high enough for a sync to run to completion. */
 export const DELIVER_ALL_MESSAGES = 64;
 /**
@@ -114,6 +119,7 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 /** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
+  if (step.event === "backlog") return listSmallerBacklogs(step.count).map((count) => ({ ...step, count }));
   if (step.event === "absence") {
     const { hasPunctualDay, ...quick } = step;
     return [...(hasPunctualDay ? [quick] : []), ...listShorterAbsences(step.ms).map((ms) => ({ ...step, ms }))];
@@ -122,8 +128,12 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
   return [...(limit === undefined ? [] : [firingAllTimers]), ...listSimplerStepVariants(step, actions)];
 }
 
+/** Lists the sizes that the shrinker tries for a backlog, smallest first. Limits are usually round, so it tries one change more. */
+const listSmallerBacklogs = (count: number): number[] =>
+  [0, 10, 20, 25, 50, 100, 200, 250, 500, 1_000].map((limit) => limit + 1).filter((size) => size < count);
+
 function listSimplerStepVariants(
-  step: Exclude<AppStep, { event: "rest" | "absence" }>,
+  step: Exclude<AppStep, { event: "rest" | "absence" | "backlog" }>,
   actions: readonly string[],
 ): AppStep[] {
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));

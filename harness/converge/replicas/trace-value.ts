@@ -10,6 +10,8 @@ export interface TracedLine extends RequestLine {
   /** The written values that entered and left the replica's view in this step. */
   gained?: readonly string[];
   lost?: readonly string[];
+  /** The written values in a request that failed because its device was offline. */
+  unsentValues?: readonly string[];
 }
 
 /**
@@ -123,6 +125,9 @@ const findOverwrite = (lines: readonly TracedLine[], upload: TracedLine, value: 
     return isSameUrl && reaches(SERVER)(line) && !isFrom(upload.step.received!.from)(line) && !carries(value)(line);
   });
 
+const markAmbiguous = (trace: ValueTrace, isAmbiguous: boolean): ValueTrace =>
+  isAmbiguous ? { ...trace, harm: { ...trace.harm, isAmbiguous } } : trace;
+
 function traceWrite(
   lines: readonly TracedLine[],
   { value, shownBy, lackedBy: reader }: ValueDifference,
@@ -139,6 +144,8 @@ function traceWrite(
     evidence: [[carriers[0]], ...evidence, [revert, `${name} disappears`]],
   });
   if (carriers.length === 0) {
+    const attempt = lines.findLast(({ unsentValues }) => unsentValues?.includes(value));
+    if (attempt) return trace("upload lost", [attempt, "never sent again"]);
     const hasSpread = lines.some(({ step, gained }) => step.region !== writer && gained?.includes(value));
     const isReadable =
       lines.some(({ values }) => values?.length) ||
@@ -151,9 +158,21 @@ function traceWrite(
   if (carriers.every(({ step }) => step.kind === "lose"))
     return trace("upload lost", [carriers.at(-1), "never sent again"]);
   const upload = hasServer ? carriers.find((line) => reaches(SERVER)(line) && !line.request?.wasRejected) : undefined;
-  if (hasServer && !upload) return trace("upload lost", [carriers.at(-1)]);
+  if (hasServer && !upload)
+    return markAmbiguous(trace("upload lost", [carriers.at(-1)]), carriers.at(-1)!.step.kind === "exchange");
   const overwrite = upload && shownBy === undefined && findOverwrite(lines, upload, value);
-  if (overwrite) return trace("overwritten", [upload], [overwrite, `replaces the upload of ${name}`]);
+  if (overwrite) {
+    // A condition does not help a device that already sends one, or that had downloaded the value before it overwrote it.
+    const isConditional = overwrite.request!.http!.headers.some(([header]) => /^if-match$/i.test(header));
+    const hadValue = lines
+      .slice(0, lines.indexOf(overwrite))
+      .filter(carries(value))
+      .some(reaches(overwrite.step.received!.from));
+    return markAmbiguous(
+      trace("overwritten", [upload], [overwrite, `replaces the upload of ${name}`]),
+      isConditional || hadValue,
+    );
+  }
   if (revert) return trace("reverted");
   const delivery = carriers.find(reaches(reader));
   if (delivery) return trace("ignored", [delivery, `${name} is not applied`]);
@@ -181,10 +200,12 @@ function traceTie(
     (other) => other.shownBy === reader && other.lackedBy !== undefined && readStamp(other.value) === stamp,
   )?.value;
   if (!delivery || rival === undefined || findWrite(lines, rival) === action) return undefined;
-  return {
+  const trace: ValueTrace = {
     harm: { value, writer: action.step.region, reader, fate: "tie", rival, stamp },
     evidence: [[findUpload(value)], [findUpload(rival)], [delivery, `keeps "${rival}"`]],
   };
+  // If only one replica has received both writes, it may have chosen the right one.
+  return markAmbiguous(trace, !lines.filter(carries(rival)).some(reaches(action.step.region)));
 }
 
 function traceRemoval(

@@ -161,7 +161,11 @@ export class WebTraffic {
   }
 
   private async failOffline(device: Device, http: HttpRequest): Promise<never> {
-    this.cluster.stepLog?.addStep("send", device.index, `${device.id}: ${describeRequestLine(http)} fails offline`);
+    this.cluster.stepLog?.addOfflineRequest(
+      device.index,
+      `${device.id}: ${describeRequestLine(http)} fails offline`,
+      http,
+    );
     // Fail the offline request only after a timer. Otherwise an application that retries immediately would loop forever.
     await new Promise((resolve) => setTimeout(resolve));
     this.cluster.noteConnectionFault(device);

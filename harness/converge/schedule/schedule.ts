@@ -64,6 +64,10 @@ export const eventCount = (schedule: Int32Array): number => (schedule.length - H
 export const readOpeningNumber = (schedule: Int32Array): number | undefined =>
   schedule[HEAD.deep]! < 0 ? ~schedule[HEAD.deep]! : undefined;
 
+/** The index of an application's schedule with a large backlog, which no search reaches by counting, and its opening number. */
+export const BACKLOG_INDEX = 4_000_000_000;
+export const BACKLOG_OPENING = 2 ** 20;
+
 /** The relative frequency of each kind of event. Half of the schedules use these weights unchanged. */
 const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
   operation: 80,
@@ -121,8 +125,8 @@ export interface GeneratorOptions {
   regions: readonly number[];
   /** True if region 0 is a server, and the other regions are its clients. */
   hasServer?: boolean;
-  /** The number of systematic schedules with which an application's search starts (see replicas/opening.ts). */
-  openingSchedules?: number;
+  /** The number of systematic schedules with which an application's search starts (see replicas/opening.ts). Absent for an adapter. */
+  openingSchedules?: number | undefined;
   /** True if the server persists writes asynchronously, so that a restart can lose them. */
   writesLate?: boolean;
   /**
@@ -179,8 +183,10 @@ export class Generator {
   generate(index: number): Int32Array {
     const schedule = this.generateNarrow(index);
     const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
-    if (openingNumber < (this.options.openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0) {
-      schedule[HEAD.deep] = ~openingNumber;
+    const { openingSchedules } = this.options;
+    const isBacklog = index === BACKLOG_INDEX && openingSchedules !== undefined && this.rules.hasBacklog;
+    if (isBacklog || (openingNumber < (openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0)) {
+      schedule[HEAD.deep] = ~(isBacklog ? BACKLOG_OPENING : openingNumber);
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
     // Call `widenSome` last, so that its random draws do not shift the others. Schedules that it leaves unchanged must stay identical

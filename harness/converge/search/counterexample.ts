@@ -113,11 +113,14 @@ export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: bo
  */
 export function* describeRecording(runner: Runner, recording: Recording): Task<Counterexample> {
   const { steps, finish, random, deep } = recording;
-  return yield* describe(runner, (each, hooks) => each.replay(recording, hooks), {
+  const described = yield* describe(runner, (each, hooks) => each.replay(recording, hooks), {
     events: steps.length,
     kindOf: (event) => steps[event]!.event as EventKind,
     ending: { finish, random, deep },
   });
+  if (!described.steps.some(({ kind }) => kind === "cache")) return described;
+  const control = yield* wait(runner.withoutHttpCache().replay(recording));
+  return control?.oracle === described.oracle ? { ...described, failsWithoutCache: true } : described;
 }
 
 interface ScheduleOutline {

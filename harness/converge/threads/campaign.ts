@@ -1,10 +1,12 @@
 // A campaign is the random search of one CRDT. The main thread hands out chunks (batches of schedule indexes) to worker threads, and
 // sums their coverage and failures. When the time or schedule limit is reached, the same threads shrink the shortest failures.
 
+import { formatDurationMs } from "../../core/config/units.ts";
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
+import { BACKLOG_INDEX } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import {
   addFailures,
@@ -20,7 +22,7 @@ import { withOpenPool } from "./open-pool.ts";
 import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
 import { runModuleControl } from "./shared-module-check.ts";
-import { warnOfOverrun } from "./time-limit.ts";
+import { graceMsOf, warnOfOverrun } from "./time-limit.ts";
 
 interface CampaignOptions {
   startThread: StartThread;
@@ -77,6 +79,9 @@ const SLICE_MS = 1_000;
 /** On a busy or slow machine, the search is extended in increments of this length, up to a total of `MAX_EXTENDED_SEARCH_MS`. */
 const EXTENSION_MS = 3_000;
 const MAX_EXTENDED_SEARCH_MS = 300_000;
+/** The backlog can take as long as a hundred schedules, so a shorter search omits it. */
+const MIN_SCHEDULES_FOR_BACKLOG = 100;
+const MAX_BACKLOG_MS = 20_000;
 
 /**
  * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which thread runs
@@ -124,10 +129,11 @@ export class Campaign {
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
     const wasStarved = await this.workLongEnough(pool.threads);
     const elapsedMs = performance.now() - this.startedMs;
+    const untested = facts.testsBacklog ? await this.testBacklog(pool.threads[0]!) : undefined;
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
     if (facts.actions && this.failed > 0) this.noteProgress("shrink");
     const report: CampaignReport = {
-      facts,
+      facts: untested ? { ...facts, leftOut: [...(facts.leftOut ?? []), `a large backlog (${untested})`] } : facts,
       coverage: this.coverage,
       counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
       broken: broken.length,
@@ -172,6 +178,31 @@ export class Campaign {
       if (!lacksProcessorTime && !lacksSchedules) return false;
       if (elapsedMs >= MAX_EXTENDED_SEARCH_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;
+    }
+  }
+
+  /** Runs the schedule with a large backlog, once for all shards. Returns the reason if it was skipped or did not finish. */
+  private async testBacklog(thread: PooledThread): Promise<string | undefined> {
+    const { index, shard, schedules = Number.POSITIVE_INFINITY } = this.plan;
+    const { signal, hasKnownFindings } = this.options;
+    if (index !== undefined || shard.index > 0 || this.stopped || signal?.aborted) return undefined;
+    if (this.failed > 0 && !hasKnownFindings) return "it runs once the other schedules pass";
+    if (schedules * shard.count < MIN_SCHEDULES_FOR_BACKLOG)
+      return `use --schedules ${MIN_SCHEDULES_FOR_BACKLOG} or more`;
+    const graceMs = Math.min(MAX_BACKLOG_MS, graceMsOf(this.plan) ?? MAX_BACKLOG_MS);
+    const chunk = { first: BACKLOG_INDEX, stride: 1, count: 1, untilMs: absoluteNowMs(), graceMs };
+    try {
+      const { coverage, found } = await thread.call("runChunk", chunk);
+      // The backlog is a check after the search, so it does not count towards --schedules.
+      this.coverage.take({ ...coverage, schedules: 0 });
+      this.found = addFailures([this.found, found]);
+      if (this.untilMs !== undefined) this.untilMs = absoluteNowMs();
+      if (coverage.schedules > 0) return this.coverage.evidence.has("backlogs") ? undefined : "use a higher --ops";
+      return `it took over ${formatDurationMs(graceMs)}; use --index ${BACKLOG_INDEX} to run it without a time limit`;
+    } catch (error) {
+      if (!(error instanceof BrokenThread)) throw error;
+      if (!error.wasStopped) this.brokenSchedules.push(crashOf(error));
+      return undefined;
     }
   }
 

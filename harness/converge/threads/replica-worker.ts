@@ -79,6 +79,8 @@ export interface AdapterFacts {
   actions?: readonly string[];
   regionIds?: readonly string[];
   leftOut?: readonly string[];
+  /** True if the search should end with a large backlog. */
+  testsBacklog?: boolean;
 }
 
 /**
@@ -176,7 +178,7 @@ export class ReplicaWorker {
 
   async runChunk(chunk: Chunk): Promise<ChunkReport> {
     const before = this.clockReads();
-    const report = await this.opened.run({ ...chunk, graceMs: this.graceMs }, this.beat, this.journal);
+    const report = await this.opened.run({ graceMs: this.graceMs, ...chunk }, this.beat, this.journal);
     // Silence the application's `console` from here on, because shrinking would repeat its logs hundreds of times.
     this.adapter!.application?.environment?.hideLogs();
     return { ...report, readsClock: this.clockReads() > before };
@@ -423,7 +425,7 @@ export class ChunkRunner {
       openingSchedules:
         adapter.application && this.runner.world.rules.hasOpening
           ? countOpeningSchedules(adapter.application, this.runner.world.rules)
-          : 0,
+          : undefined,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
       writesLate: this.runner.world.capabilities.writesLate,

@@ -55,6 +55,7 @@ export type EvidenceCounter =
   | "concurrent pairs"
   | "checks at rest"
   | "absences"
+  | "backlogs"
   | "rejected messages of an adapter"
   | "messages kept for an offline replica"
   | "broadcasts replayed to a late joiner"

@@ -68,6 +68,10 @@ export class Runner {
     return new Runner(this.world.adapter, { ...this.options, regions, maxEvents });
   }
 
+  withoutHttpCache(): Runner {
+    return new Runner(this.world.adapter, { ...this.options, rules: { hasHttpCache: false } });
+  }
+
   withAdapter(adapter: PreparedAdapter): Runner {
     return new Runner(adapter, this.options);
   }

@@ -20,6 +20,8 @@ export interface WorldOptions {
   regions: number;
   /** The number of events in the longest schedule, used to preallocate arrays. */
   maxEvents: number;
+  /** Overrides some of the generator's rules, for a control run. */
+  rules?: Partial<GeneratorRules>;
   /** With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search small. */
   arguments?: "any" | "unit";
   /** The names of the message encodings to use, in order. Default: all of the adapter's encodings. */
@@ -121,7 +123,7 @@ export class World implements ScheduleEnvironment {
   constructor(adapter: PreparedAdapter, options: WorldOptions) {
     this.adapter = adapter;
     this.options = options;
-    this.rules = rulesOf(options.generator);
+    this.rules = { ...rulesOf(options.generator), ...options.rules };
     this.hasServer = adapter.server === true;
     this.coverage = options.coverage ?? new Coverage();
     this.heartbeat = options.heartbeat ?? new Int32Array(HEARTBEAT.length);

@@ -57,13 +57,9 @@ test.each([
   },
 );
 
-test("the report's note on a lost update explains that two concurrent removals of one item can look the same", async () => {
+test("two concurrent removals of one item are no lost update", async () => {
   const { limits } = await search("apps/editor", {}, { ...PLAN, schedules: 400 });
-  expect(limits.map(({ message }) => message)).toContainEqual(
-    expect.stringMatching(
-      /^erase\(\) can be lost: .*Two concurrent removals of the same item also look like a lost update/,
-    ),
-  );
+  expect(limits.map(({ message }) => message).join()).not.toContain("erase() can be lost");
 });
 
 test("losesNoUpdate turns lost updates into failures only for the listed actions, and rejects unknown actions", async () => {
