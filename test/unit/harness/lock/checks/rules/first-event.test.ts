@@ -16,7 +16,7 @@ rule(
       hold(1, 400, 500, {
         asked: 100,
         written: 110,
-        ttlMs: 2_000,
+
         keeps: true,
         grant: { detail: { silentForNs: silentForMs * 1e6 } },
       }),
