@@ -107,7 +107,11 @@ export function addWorkerRows(document: ReportDocument, result: AppResult, { job
     sections: [
       ...document.sections
         .filter(({ id }) => !isStepped || id === "steps")
-        .map((section) => ({ ...section, explainsDefects: false, notInTerminal: true })),
+        .map((section) => ({
+          ...section,
+          explainsDefects: false,
+          notInTerminal: !(section.id === "steps" && result.crashSteps?.isPartial),
+        })),
       ...(figures ? [untested] : []),
     ],
     terminalSummary: {

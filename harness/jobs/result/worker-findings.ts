@@ -76,7 +76,9 @@ export function explainWorkerFailure(
   const { outcome, timeline = [], source, backAfterMs } = step;
   const { text: _, ...kind } = HARMS[outcome as Harm];
   const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
-  const effects = listAffectedCalls(step).join(", ");
+  const effects = listAffectedCalls(step)
+    .map((name) => (isOwnEffect ? `the effect "${name}"` : name))
+    .join(", ");
   const ofQueue = blameQueue(fault, step, library);
   const isOfContent = outcome === "key reused" || outcome === "wrong content";
   const notes = [

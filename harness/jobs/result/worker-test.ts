@@ -270,9 +270,10 @@ function explainVerdict(
   timed: AppResult,
   plan: AppPlan,
   own: readonly Property[],
-  [finding]: readonly Finding[],
+  findings: readonly Finding[],
 ): string {
-  if (finding) return [finding.message, ...(plan.workerFaults ? [] : (finding.story?.notes ?? []))].join(" ");
+  const explain = ({ message, story }: Finding) => [message, ...(story?.notes ?? [])].join(" ");
+  if (findings[0]) return plan.workerFaults ? findings[0].message : findings.map(explain).join(" ");
   if (timed.status === "failed") return timed.statusReason;
   const worst = own.find((one) => one.state === "violated") ?? own.find((one) => one.state === "not tested");
   if (worst) return worst.message;
