@@ -7,7 +7,7 @@ import { appOptionTable } from "../../harness/commands/app/request.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../../harness/commands/converge/request.ts";
 import { lockOptionTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../harness/core/config/option.ts";
-import { DEFAULT_FAULTS } from "../../harness/jobs/default-faults.ts";
+import { DEFAULT_FAULTS } from "../../harness/jobs/situations.ts";
 import { listOptionSamples } from "../support/option-samples.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
