@@ -50,6 +50,11 @@ export class JobPairTester {
       );
     const ofProducer = commands.filter(({ at }) => at.process === PRODUCER);
     const firstOwn = ofProducer.findIndex((command) => !isQueueCommand(command, timing.job!));
+    // Once the first job is visible, a second would wait beside it, and a worker or producer may rightly merge the two.
+    const isAfterAdd = ({ at }: Command) =>
+      timing.job!.tables.length === 0 && early.some(({ faults }) => faults[0]!.at === at);
+    const beforeJob =
+      firstOwn < 0 ? [] : ofProducer.slice(firstOwn + 1).filter((one) => one.isWrite && !isAfterAdd(one));
     // A producer may drop a job while another is active, which lasts until the acknowledgement.
     const acknowledgement = commands
       .slice(commands.indexOf(steps.at(-1)!) + 1)
@@ -61,10 +66,7 @@ export class JobPairTester {
       // A pause before the first step makes the jobs sequential, so it serves only a job that has no other.
       ...pauseAt("overlapping-jobs", ofJob.length > 0 ? ofJob : steps),
       ...pauseAt("overlapping-jobs", steps.filter(canPauseBeforeCommit), true),
-      ...pauseAt(
-        "overlapping-jobs",
-        firstOwn < 0 ? [] : ofProducer.slice(firstOwn + 1).filter(({ isWrite }) => isWrite),
-      ),
+      ...pauseAt("overlapping-jobs", beforeJob),
       ...pauseAt("jobs-in-one-worker", steps),
     ];
   }
