@@ -1,5 +1,5 @@
 // Tests two different jobs: one after the other, and the second at each step of the first and of its producer.
-import { isQueueCommand } from "../../service/queues/job-commands.ts";
+import { listJobCommands } from "../../service/queues/job-commands.ts";
 import { PAUSE, PRODUCER } from "../../service/scenario/trial.ts";
 import { listJobRequestRaces } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
@@ -39,7 +39,14 @@ export class JobPairTester {
     const [first, second] = actions.map((action) => profiler.profiles.get(action));
     if (!first) return [];
     const { commands, steps, timing } = first;
-    const early = listJobRequestRaces(profiler, actions[0]!).map((task) => ({ ...task, phase: "faults" as const }));
+    const ofProducer = commands.filter(({ at }) => at.process === PRODUCER);
+    // A queue library sends many statements when it starts, at which a pause would show nothing.
+    const own = listJobCommands(ofProducer, { ...timing.job!, groups: [PRODUCER] }, profiler.idle.catalog);
+    const afterAdd = listJobRequestRaces(profiler, actions[0]!);
+    const pausesAt = ({ faults }: SearchTask, { at }: Command) => faults[0]!.at === at;
+    const early = afterAdd
+      .filter((task) => own.some((command) => pausesAt(task, command)))
+      .map((task) => ({ ...task, phase: "faults" as const }));
     if (!doesWork(first, second)) {
       this.outcome.obstacle = SECOND_JOB_WITHOUT_EFFECT;
       return early;
@@ -48,13 +55,12 @@ export class JobPairTester {
       sampleRepeats(points).map(({ at }) =>
         makeTask(profiler, "faults", mode, actions, [{ name: PAUSE, at, ms: 0, ...(isInside && { isInside }) }]),
       );
-    const ofProducer = commands.filter(({ at }) => at.process === PRODUCER);
-    const firstOwn = ofProducer.findIndex((command) => !isQueueCommand(command, timing.job!));
     // Once the first job is visible, a second would wait beside it, and a worker or producer may rightly merge the two.
-    const isAfterAdd = ({ at }: Command) =>
-      timing.job!.tables.length === 0 && early.some(({ faults }) => faults[0]!.at === at);
+    const isVisible = (command: Command) =>
+      !(timing.job!.tables.length > 0 && command.isInTransaction) && afterAdd.some((task) => pausesAt(task, command));
+    const followsOwn = (command: Command) => ofProducer.slice(ofProducer.indexOf(own[0]!) + 1).includes(command);
     const beforeJob =
-      firstOwn < 0 ? [] : ofProducer.slice(firstOwn + 1).filter((one) => one.isWrite && !isAfterAdd(one));
+      own.length > 0 ? ofProducer.filter((one) => one.isWrite && followsOwn(one) && !isVisible(one)) : [];
     // A producer may drop a job while another is active, which lasts until the acknowledgement.
     const acknowledgement = commands
       .slice(commands.indexOf(steps.at(-1)!) + 1)

@@ -186,8 +186,13 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     return found;
   };
   const orders = await listAcceptableSequentialOrders(profiler, trial, outcome);
-  let baselines = await gather(orders, 2);
+  // Two jobs usually end the same in either order, and each further baseline runs both producers.
+  let baselines = await gather(overlapsJobs(trial) ? orders.slice(0, 1) : orders, 2);
   let ruling = judge(outcome, baselines, rules);
+  if (isViolation(ruling) && baselines.length < orders.length) {
+    baselines = await gather(orders, 2);
+    ruling = judge(outcome, baselines, rules);
+  }
   if (isViolation(ruling)) {
     // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a later second before reporting a mismatch.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
