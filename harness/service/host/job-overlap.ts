@@ -3,6 +3,7 @@
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { measureSlowdown } from "../clock.ts";
 import type { Answer, DequeuedJob, JobOverlap } from "../data/outcome.ts";
+import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
 import { hasRole } from "../queues/queues.ts";
 import type { TimedAction } from "../scenario/testbed.ts";
 import type { Mode } from "../scenario/trial.ts";
@@ -36,7 +37,6 @@ export class JobOverlapper {
     const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
     let answers: Answer[] = [];
     await testbed.withFaults(async () => {
-      const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
       const adding = await this.startFirst(first, mode);
       const pause = traffic.log.pauses.shift();
       traffic.endFaults();
@@ -59,6 +59,7 @@ export class JobOverlapper {
         if (overlap.isSecondTaken) await this.awaitSecond(second, sentBefore);
         traffic.lane = undefined;
       }
+      const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
       await thaw();
       deliveries.expectEndings(2);
       pause?.release();
@@ -96,8 +97,10 @@ export class JobOverlapper {
     await testbed.waitForRival(running, { answerMs: backgroundMs, backgroundMs });
   }
 
-  /** False only if Redis shows that no job waits, now or for a later time. */
+  /** False only if the queue shows that no job waits, now or for a later time. */
   private async mayHaveOpenJob({ sources, tables }: DequeuedJob): Promise<boolean> {
+    const known = await readKnownJobs(this.parts.data, new Map());
+    if (known.length > 0) return known.some(isOpen);
     const names = [...(await listKeyCopies(this.parts.data.redis)).values()].map(({ key }) => String(key));
     const holdsJobs = (name: string) => hasRole("open", name) || (sources.includes(name) && !hasRole("noJobs", name));
     return tables.length > 0 || names.some(holdsJobs);
