@@ -2,9 +2,9 @@
 import { describe, test, vi } from "vitest";
 import { runWorkerTest } from "../support/run-worker-test.ts";
 
-vi.setConfig({ testTimeout: 900_000, maxConcurrency: 3 });
+vi.setConfig({ testTimeout: 900_000 });
 
-describe.concurrent.each([
+describe.each([
   ["marker", "worker-kill", "Mark the job as done after its call"],
   ["marker", "provider-error", "Mark the job as done after its call"],
   ["postpone", "worker-kill", "job.moveToDelayed"],
