@@ -175,7 +175,8 @@ export type WarmAppRunOptions = AppRunOptions &
   ({ readonly scenario: string } | { readonly tests: string });
 
 /** The options of `harness app` that describe the service. */
-export interface SimulateAppOptions extends Pick<CodeSection<typeof appOptions>, (typeof SERVICE_OPTIONS)[number]> {
+export interface SimulateAppOptions
+  extends Pick<CodeSection<typeof appOptions>, Exclude<(typeof SERVICE_OPTIONS)[number], "allowPort">> {
   /** `"node worker.js"`, or its words. With `role`, it may be left out. */
   readonly command?: string | readonly string[] | undefined;
   /** The folder of the program. Default: that of the simulation. */

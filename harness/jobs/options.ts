@@ -63,6 +63,13 @@ export const appOptions = {
     summary:
       "private: run in an isolated network, where localhost:5432 and localhost:6379 are the run's own servers, and a job's outside hosts are stubbed. Needs Linux",
   }),
+  allowPort: listOption({
+    group: PROGRAM_HELP_GROUP,
+    type: { ...integerParser({ max: 65_535 }), argument: "PORT" },
+    examples: ["27017"],
+    summary:
+      "Let the program in its private network reach this port of localhost, such as a test MongoDB or MySQL. Holdfast neither restores nor compares that server's data",
+  }),
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
     group: PROGRAM_HELP_GROUP,

@@ -4,6 +4,7 @@ import { ORDINARY_EVENTS_TEST } from "../contracts/command-fault.ts";
 import type { OptionValues } from "../core/config/option.ts";
 import { invalidOptionsError } from "../core/errors.ts";
 import { type AppPlan, listSteppedFaults, type PlannedSituation } from "../service/plan.ts";
+import { UNSEEN_STORES } from "../service/providers/known-ports.ts";
 import type { appOptions } from "./options.ts";
 import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "./situations.ts";
 
@@ -107,7 +108,11 @@ export function listSkippedTests(values: Options, plan: AppPlan, isVirtual: bool
   const unstepped = situations.flatMap(({ fault, runs, whyNotStepped }) =>
     whyNotStepped ? `${fault}${runs.length > 0 ? " at every step" : ""} (${whyNotStepped})` : [],
   );
+  const stores = (plan.allowedPorts ?? []).map((port) => `${UNSEEN_STORES[port] ?? "the server"} on port ${port}`);
   return [
+    stores.length > 0 &&
+      effects?.in !== "command" &&
+      `the data of ${stores.join(" and ")} (not compared, unless --effect-command reads it)`,
     faults.length > 0 && `the default faults (--faults${faults.join() === "none" ? " none" : ""})`,
     skipFaults.length > 0 && `${skipFaults.join(", ")} (--skip-faults)`,
     onlyFaults.length > 0 && "the other default faults (--only-faults)",

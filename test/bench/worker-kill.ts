@@ -1,6 +1,7 @@
 import { match, ok } from "node:assert";
-import { rmSync } from "node:fs";
-import { dirname, resolve } from "node:path";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
 import { execa } from "execa";
 import { freePort } from "../../harness/core/ports.ts";
 import { prepareFaketime } from "../../harness/redis/faketime.ts";
@@ -122,38 +123,60 @@ export const workerKill: Benchmark = {
   },
 };
 
+/** Runs the worker test of one build, and counts the starts of its workers. */
+async function runWorkerTest(status: string, worker: readonly string[], startMs = 0, clone = ".") {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-starts-"));
+  const file = join(folder, "starts");
+  const variables = ["--env", `STARTS_FILE=${file}`, "--env", `START_MS=${startMs}`];
+  const command = ["node", "--import", "./note-start.mjs", ...worker];
+  try {
+    const { result, seconds } = await harness(
+      cwd,
+      ["app", "--bullmq", "receipts", ...variables, "--", ...command],
+      0,
+      clone,
+    );
+    ok(result.status === status, result.statusReason);
+    return { seconds, starts: readFileSync(file, "utf8").length };
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
 export const workerTest: Benchmark = {
   name: "worker-test",
   method:
-    "Wall time of the worker test on the fix in examples/queue-worker, against the `redeliver` and `worker-kill` runs of the built clone in HOLDFAST_BENCH_BASE",
+    "Wall time and worker starts of the whole worker test, against the built clone of 3fa313df in HOLDFAST_BENCH_BASE, which has fewer situations",
   installsPackages: true,
   findMissing: crashVerdicts.findMissing,
   async run() {
-    const example = resolve("examples/queue-worker");
-    const app = ["app", "--bullmq", "receipts", "--network", "private"];
-    const own = await harness(example, [...app, "--", "node", "worker.fixed.js"]);
-    ok(own.result.status === "passed", own.result.statusReason);
-    // The base has no default stubs, so a preloaded file sends the same call to its receiver.
-    const worker = [
-      "--effect-http",
-      "body:id",
-      "--",
-      "node",
-      "--import",
-      resolve(cwd, "fetch-effects.mjs"),
-      "worker.fixed.js",
-    ];
-    let baseSeconds = 0;
-    for (const fault of ["redeliver", "worker-kill"]) {
-      const { result, seconds } = await harness(example, [...app, "--only-faults", fault, ...worker], 0, BASE);
-      ok(result.status === "passed", result.statusReason);
-      baseSeconds += seconds;
+    const example = [resolve("examples/queue-worker/worker.fixed.js")];
+    const subjects = [
+      ["the example's fix", "passed", example, 0, 0.6],
+      ["a worker that needs 5 s to start", "passed", example, 5_000, 0.5],
+      ["a job that is marked as done before its work", "failed", ["receipt-variants.mjs", "marks-first"], 0, 0.5],
+    ] as const;
+    const figures: Figure[] = [];
+    let exampleSeconds: number | undefined;
+    for (const [name, status, worker, startMs, atMost] of subjects) {
+      const own = await runWorkerTest(status, worker, startMs);
+      const base = await runWorkerTest(status, worker, startMs, BASE);
+      exampleSeconds ??= own.seconds;
+      figures.push(
+        { ...compare(name, own.seconds, "base", base.seconds, "s", atMost), isPeerEarlierBuild: true },
+        {
+          ...compare(`worker starts for ${name}`, own.starts, "base", base.starts, "starts", 1),
+          isPeerEarlierBuild: true,
+        },
+      );
     }
-    return [
-      {
-        ...compare("a correct BullMQ worker", own.seconds, "base's two runs", baseSeconds, "s", 1),
-        isPeerEarlierBuild: true,
-      },
-    ];
+    for (const [name, variant] of [
+      ["a worker with a stalledInterval of 2 s", "frequent-checks"],
+      ["a job whose follow-up job is delayed by 2 s", "follow-up"],
+    ] as const) {
+      const { seconds } = await runWorkerTest("passed", ["receipt-variants.mjs", variant]);
+      figures.push(compare(name, seconds, "the example's fix", exampleSeconds!, "s", 2));
+    }
+    return figures;
   },
 };

@@ -76,6 +76,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     duration: [["20s"]],
     sentinelName: [["primary"], { topology: "sentinel" }],
     listen: [["0"]],
+    allowPort: [["27017"]],
     redisBin: [["redis-server"]],
     time: [["5s"], VIRTUAL],
     schedules: [["50"], VIRTUAL],

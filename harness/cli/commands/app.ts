@@ -1,6 +1,6 @@
 import { addModeNotesToOptionHelp } from "../../commands/app/describe-modes.ts";
 import { APP_RUN_MODES, describeFlagsSelectingMode } from "../../commands/app/modes.ts";
-import { prepareAppRun } from "../../commands/app/prepare.ts";
+import { explainRejectedRun, prepareAppRun } from "../../commands/app/prepare.ts";
 import { appOptionTable } from "../../commands/app/request.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -62,11 +62,12 @@ export const command = defineCommand({
     },
   ],
   async run({ options, file, positionals }, io) {
-    const { request, planText, record } = await prepareAppRun(options, positionals, {
-      cwd: io.cwd,
-      argv: io.argv,
-      file,
-    });
+    const context = { cwd: io.cwd, argv: io.argv, file };
+    const { request, planText, record } = await prepareAppRun(options, positionals, context).catch(
+      async (error: unknown) => {
+        throw await explainRejectedRun(error, options, positionals, io);
+      },
+    );
     if (options.values.dryRun) {
       printPlan(planText(), request.json, io);
       return 0;

@@ -4,6 +4,7 @@ import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { isStubbedByDefault } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
+import { OWN_STORES } from "../../service/providers/known-ports.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { CommandRequestContext } from "../request.ts";
 import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./contradictions.ts";
@@ -27,9 +28,12 @@ export async function validateAppOptions(
   const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
   const given = Object.fromEntries(keys.map((key) => [key, [...(texts[key] ?? [])]]));
   const mode = chooseAppRunMode(given);
+  const { allowPort, redis } = resolved.values;
+  const defaults =
+    mode.runner === "trials" && isStubbedByDefault(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
   const options = applyDefaults(
     resolved,
-    mode.runner === "trials" && isStubbedByDefault(resolved.values) ? REUSED_PROCESSES_MODE : mode,
+    allowPort.length > 0 && !redis ? { ...defaults, network: "private" } : defaults,
   );
   const { values } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
@@ -55,7 +59,7 @@ const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.
  * Applies the defaults of the selected `harness app` mode, such as virtual time. `texts` and `origins` keep the user's raw input,
  * which is stored for replays.
  */
-function applyDefaults(options: AppOptions, { defaults }: AppRunMode): AppOptions {
+function applyDefaults(options: AppOptions, defaults: AppRunMode["defaults"]): AppOptions {
   const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
   const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));
   return { ...options, values: { ...options.values, ...values } };
@@ -65,6 +69,15 @@ function refuseMissingServers({ values }: AppOptions, mode: AppRunMode): void {
   if (values.network === "private" && values.redis)
     throw invalidOptionsError(
       "A run with --network private cannot reach the --redis server. Remove one of these options.",
+    );
+  if (values.allowPort.length > 0 && values.network !== "private")
+    throw invalidOptionsError(
+      "--allow-port applies only to a private network. Remove it, or leave out --network and --redis.",
+    );
+  const own = values.allowPort.find((port) => port in OWN_STORES || port === values.listen);
+  if (own !== undefined)
+    throw invalidOptionsError(
+      `--allow-port ${own}: the run's own ${OWN_STORES[own] ?? "Redis"} has that port. Remove it, or move your server.`,
     );
   if (values.effectSql === undefined || values.postgres !== undefined) return;
   const other = modeRejectsOption(mode, "effectCommand")

@@ -105,6 +105,9 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
 const findsOwnEffects = ({ hasStubs, work }: AppPlan): boolean =>
   hasStubs === true && (work.from === "bullmq" || "command" in work);
 
+/** Thrown if a run has neither a check nor jobs whose effects it can find by itself. */
+export class NothingToCheckError extends UsageError {}
+
 function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
@@ -124,7 +127,7 @@ function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMod
     `If a file, a database or an HTTP request shows that a job was done, use ${joinWithOr(listCompatibleFlags(EFFECT_OPTIONS.slice(1), values, mode))}.`,
     ...(others.length > 0 ? [`Or specify another check with ${joinWithOr(others)}.`] : []),
   ];
-  throw new UsageError(sentences.join(" "), { code: "NO_EFFECT" });
+  throw new NothingToCheckError(sentences.join(" "), { code: "NO_EFFECT" });
 }
 
 export const EFFECTS_PLACEHOLDER = "{effects}";

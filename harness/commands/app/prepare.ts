@@ -1,4 +1,6 @@
 import { isSetByUser } from "../../core/config/option.ts";
+import { replayCommand } from "../../core/config/rerun-command.ts";
+import { HarnessError } from "../../core/errors.ts";
 import { isFaultRequested, listSkippedTests } from "../../jobs/plan-situations.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
@@ -10,9 +12,17 @@ import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { validateAppOptions } from "./check.ts";
+import { NothingToCheckError } from "./contradictions.ts";
 import { listIgnoredFlags } from "./describe-modes.ts";
-import type { AppRunMode } from "./modes.ts";
-import { type AppOptions, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
+import { type AppRunMode, chooseAppRunMode } from "./modes.ts";
+import { buildAppPlanFromOptions } from "./read-plan.ts";
+import {
+  type AppOptions,
+  appOptionTable,
+  formatProgramArguments,
+  makeAppRequest,
+  type ValidatedAppCommand,
+} from "./request.ts";
 
 export interface PreparedAppRun extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
@@ -60,6 +70,36 @@ export async function prepareAppRun(
   return await RUNNERS[app.mode.runner](app);
 }
 
+/**
+ * Replaces the error of a command that has neither jobs nor a check with the command to run, if its program is a worker of a known queue.
+ * The program is started for that, but only in a private network.
+ */
+export async function explainRejectedRun(
+  error: unknown,
+  options: AppOptions,
+  command: readonly string[],
+  io: CommandIo,
+): Promise<unknown> {
+  const { values } = options;
+  const hasOtherPlans =
+    values.start ?? values.bullmq ?? values.redis ?? (values.virtual || values.dryRun || values.topology !== "single");
+  if (!(error instanceof NothingToCheckError) || hasOtherPlans || values.network === "host") return error;
+  const request = {
+    plan: buildAppPlanFromOptions({ ...values, workers: 1, network: "private" }, command, chooseAppRunMode({})),
+    ...{ postgres: values.postgres, redisBin: values.redisBin, reporters: [] },
+    commandLine: replayCommand("app", appOptionTable, options, {}) + formatProgramArguments(command),
+  };
+  const needs = {
+    isPrivate: true,
+    hasPostgres: values.postgres !== undefined,
+    allowedPorts: values.allowPort,
+    redis: request,
+  };
+  return await runWithOptionalNetworkIsolation("queues", request, io, needs).catch((other: unknown) =>
+    other instanceof HarnessError && other.code !== error.code ? error : other,
+  );
+}
+
 /** Whether one job must run first, to show that it succeeds and what its effects are. */
 function needsFirstJob(plan: AppPlan): boolean {
   const { effects, hasStubs, scenario, http, work } = plan;
@@ -85,6 +125,7 @@ const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm
   isPrivate: values.network === "private",
   hasSubstitute: isWarm && !isSetByUser(origins.network),
   hasPostgres: values.postgres !== undefined,
+  allowedPorts: values.allowPort,
 });
 
 /** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults, ignored flags and skipped tests. */

@@ -32,6 +32,7 @@ export function buildAppPlanFromOptions(
     check: values.check,
     never: values.never.map((pattern) => readPattern("never", pattern).source),
     scenario: values.scenario,
+    allowedPorts: values.allowPort.length > 0 ? [...new Set(values.allowPort)] : undefined,
     tests: values.tests,
     backgroundWithinMs: values.backgroundWithin,
     http: values.http || values.request !== undefined || mode.work === "actions",

@@ -33,7 +33,8 @@ export async function runRedeliveryTest(
   );
   if (error instanceof HarnessError) return { error };
   if (error !== undefined) throw error;
-  const { redelivers, jobPair } = request.warm ?? {};
+  const { jobPair } = request.warm ?? {};
+  const redelivers = request.warm?.redelivers && !first.job?.isDeliveredOnce;
   if (first.error || !(redelivers || jobPair)) return first;
   const { properties = [] } = result;
   if (!redelivers || properties.some(({ name }) => name === IDEMPOTENT)) return { ...first, redelivery: result };

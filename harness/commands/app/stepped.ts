@@ -8,7 +8,7 @@ import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
 import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
-import { FailingJob, KeyReusingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
+import { DefectiveJob, FailingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
 import { describeMissingEffect } from "../../jobs/stepped/source/source.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type CrashStep, isCrashFailure, listCrashes } from "../../results/app-schema.ts";
@@ -72,7 +72,7 @@ async function runFirstJob({ request: { plan, redelivery: search }, run, io, see
   if (job && (plan.effects || job.calls.length + job.data.length > 0)) Object.assign(seen, { job, redelivery });
   else seen.obstacle = error?.message ?? describeMissingEffect(plan);
   seen.hasFailedAlone = error instanceof FailingJob;
-  seen.reusesKey = error instanceof KeyReusingJob;
+  seen.harmWithoutFault = error instanceof DefectiveJob ? error.harm : undefined;
 }
 
 async function injectFaults(

@@ -55,7 +55,8 @@ export async function searchOnReusedProcesses(
   options: SimulationSearchOptions,
   live: { listRoutes?(): FaultSearchResult["routes"] },
 ): Promise<FaultSearchResult> {
-  const { namedFaults = [], redelivers, deliveries, jobPair, onFirstRun } = context;
+  const { namedFaults = [], deliveries, jobPair, onFirstRun } = context;
+  let { redelivers } = context;
   const own = {
     seed: options.seed,
 
@@ -68,6 +69,7 @@ export async function searchOnReusedProcesses(
   let followUps: string[] | undefined;
   async function searchOn(runner: RealTimeRunner, source: ActionSource): Promise<FaultSearchResult> {
     if (source instanceof JobSource && !followUps) {
+      if (onFirstRun && source.summary!.isDeliveredOnce) redelivers = false;
       followUps = redelivers ? source.followUps : [];
       onFirstRun?.(source.summary!);
       if (!redelivers && !jobPair) return NOTHING_SEARCHED;

@@ -4,6 +4,7 @@ import { markProcessAsInPrivateNetwork } from "../../core/own-servers/private-ne
 import { exportRegisteredSecrets, importRegisteredSecrets, redactSecrets } from "../../core/secrets.ts";
 import type { CommandIo } from "../io.ts";
 import { loadReporters, type NamedReporter } from "../reporters.ts";
+import { handOverPorts } from "./allowed-ports.ts";
 import type { HostProcessApi, IsolatedProcessApi, IsolatedRunRequest } from "./messages.ts";
 import { privateNetworkRunners } from "./recorders.ts";
 
@@ -23,8 +24,16 @@ for (const stream of [process.stdout, process.stderr])
   stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
     write(typeof chunk === "string" ? redactSecrets(chunk) : chunk, ...rest)) as typeof write;
 
-async function record({ name, request, io: facts, secrets, liveReporters }: IsolatedRunRequest): Promise<void> {
+async function record({
+  name,
+  request,
+  io: facts,
+  secrets,
+  liveReporters,
+  allowedPorts,
+}: IsolatedRunRequest): Promise<void> {
   importRegisteredSecrets(secrets);
+  await handOverPorts(allowedPorts);
   const passText = (to: "stdout" | "stderr" | "note" | "announce") => (text: string) =>
     channel.notify(to, redactSecrets(text));
   const io: CommandIo = {

@@ -13,6 +13,7 @@ export interface IsolatedRunRequest {
   liveReporters: string[];
   io: Pick<CommandIo, "environment" | "cwd" | "argv" | "colour" | "width">;
   secrets: KnownSecrets;
+  allowedPorts: readonly number[];
 }
 
 /** The RPC methods of the process inside the private network. */

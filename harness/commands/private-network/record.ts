@@ -3,6 +3,7 @@ import { messageOf } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { exportRegisteredSecrets, importRegisteredSecrets } from "../../core/secrets.ts";
+import { appOptions } from "../../jobs/options.ts";
 import { findPostgres } from "../../postgres/find.ts";
 import { findFaketime } from "../../redis/faketime.ts";
 import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
@@ -11,6 +12,7 @@ import { openRunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { HTML_REPORTER_NAME, notifyRunBegin } from "../reporters.ts";
 import type { RecordedRun, RunRequest } from "../run.ts";
+import { forwardPorts, requireServers } from "./allowed-ports.ts";
 import type { HostProcessApi, IsolatedProcessApi } from "./messages.ts";
 import { type PrivateNetworkRunners, privateNetworkRunners } from "./recorders.ts";
 
@@ -25,6 +27,8 @@ export interface NetworkIsolationOptions {
   redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
   hasPostgres: boolean;
   movesClock?: boolean;
+  /** The ports of localhost that the run may reach. */
+  allowedPorts?: readonly number[];
 }
 
 /**
@@ -55,6 +59,7 @@ export const readNetworkIsolationOptions = (
   hasSubstitute: Boolean(app.warm) && named === undefined,
   redis: app.warm ? {} : undefined,
   hasPostgres: app.postgres !== undefined,
+  allowedPorts: appOptions.allowPort.read([app.allowPort ?? []].flat().map(String)),
 });
 
 async function recordPrivately(
@@ -64,6 +69,8 @@ async function recordPrivately(
   needs: NetworkIsolationOptions,
 ): Promise<RecordedRun<Result>> {
   const { progress, signal, cwd, argv, colour, width } = io;
+  const { allowedPorts = [] } = needs;
+  await requireServers(allowedPorts);
   const launcher = await findNamespaceLauncher().catch((error: unknown) =>
     needs.hasSubstitute ? undefined : Promise.reject(error),
   );
@@ -81,6 +88,7 @@ async function recordPrivately(
     detached: true,
     outputs: ["inherit"],
   });
+  const stopForwarding = forwardPorts(child, allowedPorts);
   const ended = new Promise((resolve) => port.onClose(resolve));
   let folder = "";
   let result: Result | undefined;
@@ -109,6 +117,7 @@ async function recordPrivately(
   const order = {
     name,
     liveReporters,
+    allowedPorts,
     request: { ...request, reporters: [] },
     io: facts,
     secrets: exportRegisteredSecrets(),
@@ -117,6 +126,7 @@ async function recordPrivately(
   signal.removeEventListener("abort", abort);
   if (child.connected) child.disconnect();
   await ended;
+  stopForwarding();
   if (!result) throw error;
   return { result, folder: openRunFolder(folder, result.id), error };
 }

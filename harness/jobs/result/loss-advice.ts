@@ -37,13 +37,19 @@ function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undef
   );
 }
 
+/** How a job gets further attempts in the queues that give a dead worker's job none of their own. */
+const RETRY_OPTIONS: Readonly<Record<string, string>> = {
+  "pg-boss": "Send the job with a `retryLimit`. pg-boss also uses a retry to take back a dead worker's job.",
+  "graphile-worker": "Add the job with a higher `maxAttempts`. A dead worker's attempt counts, too.",
+};
+
 const isBull = (library: string): boolean => library.startsWith("Bull");
 
 /** @param hasRetries whether the job is known to have had further attempts */
 export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries: boolean): string | undefined {
   const { state } = step.ending ?? {};
   const isBlocked = findBlockingWrite(step) !== undefined;
-  if (state === "failed" && !hasRetries) return "Add the job with `attempts` and `backoff`.";
+  if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? "Add the job with `attempts` and `backoff`.";
   if (state === "failed") return isBlocked ? RELEASE_ON_FAILURE : undefined;
   if (isBlocked && state !== "completed") return MARK_AFTERWARDS;
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
@@ -55,6 +61,7 @@ export function adviseOnCrash(step: FailedStep, library: string): string | undef
   const blocking = isRedelivered(step) && findBlockingWrite(step);
   if (blocking) return ending?.state === "failed" && /^EVAL| [PE]X /i.test(blocking.text) ? POSTPONE : MARK_AFTERWARDS;
   if (isRedelivered(step)) return undefined;
+  if (ending?.state === "failed") return RETRY_OPTIONS[library];
   if (library === "Celery")
     return storedIn.length === 0 ? "Set task_acks_late and task_reject_on_worker_lost." : undefined;
   return step.wasAcknowledged ? "Await the call before the handler returns." : undefined;

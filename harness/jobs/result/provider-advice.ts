@@ -41,12 +41,17 @@ export function suggestExemptions(step: CrashStep): string[] {
 }
 
 /** The finding for a job that reuses a key in its first run. */
-export function explainReusedKey(
+export function explainHarmWithoutFault(
+  harm: "key reused" | "repeated",
   evidence: string,
 ): Pick<AppResult["findings"][number], "check" | "class" | "message" | "story"> {
-  const { text: _, ...kind } = HARMS["key reused"];
-  const story = { timeline: [], notes: [evidence], fix: REUSED_KEY_FIX };
-  return { ...kind, message: `${formatJobTitle("key reused", undefined)}.`, story };
+  const { text: _, ...kind } = HARMS[harm];
+  const fix =
+    harm === "repeated"
+      ? "Fix that error. Every retry runs the whole job again, so also make its call idempotent."
+      : REUSED_KEY_FIX;
+  const story = { timeline: [], notes: [evidence], fix };
+  return { ...kind, message: `${formatJobTitle(harm, undefined)}.`, story };
 }
 
 /** Explains the repeat of a call in flight, which does not fail the run. */

@@ -25,9 +25,15 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { formatJobTitle } from "../findings.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
+import type { DefectiveJob } from "../stepped/source/first-run.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
 import { mergeProperties } from "./merge-properties.ts";
-import { describeCallInFlight, describeRefusals, explainReusedKey, listAffectedCalls } from "./provider-advice.ts";
+import {
+  describeCallInFlight,
+  describeRefusals,
+  explainHarmWithoutFault,
+  listAffectedCalls,
+} from "./provider-advice.ts";
 import { explainWorkerFailure, type StagedFault } from "./worker-findings.ts";
 
 export interface WorkerObservations extends Pick<AppResult, "redelivery" | "crashSteps"> {
@@ -44,8 +50,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   obstacle?: string | undefined;
   /** True if the job fails without any fault. Nothing else is then tested. */
   hasFailedAlone?: boolean;
-  /** True if it fails because it sends one idempotency key with two different calls. */
-  reusesKey?: boolean;
+  /** Set if that failure is a defect, which `obstacle` describes. */
+  harmWithoutFault?: DefectiveJob["harm"] | undefined;
 }
 
 type Row = WorkerTest["rows"][number];
@@ -79,10 +85,11 @@ function collectConditions(parts: readonly Pick<CrashStep, "conditions">[]): Pic
   return conditions.length > 0 ? { conditions } : {};
 }
 
-function listDeliveryRows({ deliveries, redelivery }: WorkerObservations): Row[] {
+function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): Row[] {
   const verdict = redelivery?.properties?.find(({ name }) => name === IDEMPOTENT)?.state;
   return (["afterwards", "concurrently"] as const).map((kind): Row => {
     const row = { fault: "redeliver", situation: DELIVERIES[kind] };
+    if (job?.isDeliveredOnce) return { ...row, state: "not applicable", outcome: "the job has no retries" };
     if (!deliveries[kind] || !verdict || verdict === "not tested") return { ...row, ...NOT_TESTED };
     const { harm } = deliveries[kind];
     if (!harm) return { ...row, ...ONCE, ...collectConditions([deliveries[kind]]) };
@@ -200,7 +207,7 @@ function listProperties(
     state !== "not applicable" &&
     (state !== "not tested" || listSteps(seen, fault as StagedFault).length > 0 || isRequired(plan, seen, fault));
   const counted = rows.filter(counts);
-  if (!seen.reusesKey && (seen.hasFailedAlone || (counted.length > 0 && !seen.job && !plan.effects)))
+  if (!seen.harmWithoutFault && (seen.hasFailedAlone || (counted.length > 0 && !seen.job && !plan.effects)))
     return [{ name: FIRST_JOB_PROPERTY, state: "not tested", message: seen.obstacle ?? "No job has finished." }];
   const ofRedelivery = (
     counted.some(({ fault }) => isSearched(fault)) ? (seen.redelivery?.properties ?? []) : []
@@ -260,8 +267,10 @@ function listFindings(
     message: `${formatJobTitle(CHECK_CLASSES[check], fault ? getSituation(fault).when : undefined)}.`,
     story: { timeline: [], notes: [message, ...lines] },
   }));
-  const ofKey = seen.reusesKey ? [{ ...explainReusedKey(seen.obstacle!), ...locate(null), property: guarantee }] : [];
-  return [...ofKey, ...ofJob, ...ofChecks];
+  const ofFirstRun = seen.harmWithoutFault
+    ? [{ ...explainHarmWithoutFault(seen.harmWithoutFault, seen.obstacle!), ...locate(null), property: guarantee }]
+    : [];
+  return [...ofFirstRun, ...ofJob, ...ofChecks];
 }
 
 const UNSEEN_HARM = "Lost and repeated jobs were not counted, because the run saw no effect that names a job.";

@@ -5,14 +5,13 @@ import { JUMPS_MS } from "../../service/clock-jumps.ts";
 import { FastClock } from "./fast-clock.ts";
 import { diffFields } from "./fields.ts";
 import { listFieldNames, type RecoveryChecker } from "./judge.ts";
-import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
+import { type CrashState, findDequeue, IDLE_TIMEOUT_MARGIN_MS, type JobRecording } from "./record.ts";
 import type { PlayedPeriod, Recovery } from "./recover.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { UntestableJob } from "./source/first-run.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
-const IDLE_TIMEOUT_MARGIN_MS = 400;
 const toIdleLimitMs = (...gapsMs: number[]): number => 1.2 * Math.max(...gapsMs) + IDLE_TIMEOUT_MARGIN_MS;
 /** Two or three control runs can underestimate the spread of a random value, so an outlier gets this many more. */
 const RERUNS_PER_OUTLIER = 3;

@@ -8,8 +8,8 @@ import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { CrashPointTester } from "./crash-point.ts";
-import { hasOpenJob, isRetrying, usesKnownQueue } from "./job-state.ts";
-import { hasResent } from "./judge.ts";
+import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
+import { hasResent, type RecoveryChecker } from "./judge.ts";
 import { type Obstacle, stepWorkers, toState } from "./other-crashes.ts";
 import type { CrashState } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
@@ -43,13 +43,52 @@ function hasEnded(job: TimedJob, now: Snapshot): boolean {
   return !hasNewOpenKey(job, now) && (!last || hasResent(sent, last));
 }
 
-async function judgeOutcome(
+/** One run of the job with a fault. */
+interface Staging {
+  job: TimedJob;
+  /** Whether the workers have done the job before, and may remember it. */
+  isReused: boolean;
+}
+
+const NEEDS_NEW_WORKERS: Obstacle = { obstacle: "its workers had done the job before" };
+
+/**
+ * Stages a fault on the running workers, which saves their start. Only a pass is taken from them: a worker that remembers the job skips or
+ * changes an effect, so anything else is staged again on new workers.
+ */
+async function stageOnWorkers(
   job: TimedJob,
+  stage: (staging: Staging) => Promise<CrashStep[] | Obstacle>,
+  isPaused = false,
+): Promise<CrashStep[] | Obstacle> {
+  const {
+    testbed,
+    recording: { queued },
+  } = job;
+  // A line that such a worker prints could not be taken back.
+  if (testbed.isAtRest && !job.needsNewWorkers && !testbed.deployment.options.plan.never?.length) {
+    await testbed.reuseWorkers(queued, isPaused);
+    const outcome = await stage({ job, isReused: true });
+    if (Array.isArray(outcome) && !outcome.some(isCrashFailure)) return outcome;
+    job.needsNewWorkers = true;
+  }
+  await testbed.restartAt(queued.timeMs, { snapshot: queued, isPaused });
+  return await stage({ job, isReused: false });
+}
+
+/** Lets the workers run until the fault has hit. A reused worker may complete the job without reaching it. */
+async function runUntilFault({ job, isReused }: Staging, hasHit: () => boolean): Promise<void> {
+  const isDone = (now: Snapshot) => hasHit() || (isReused && isCompleted(job.recording, now));
+  await runWorkers(job, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone });
+}
+
+async function judgeOutcome(
+  { job, isReused }: Staging,
   tester: CrashPointTester,
   label: string,
   show: ShowActivity,
   hasFailedAttempt = false,
-): Promise<CrashStep[]> {
+): Promise<CrashStep[] | Obstacle> {
   const { testbed } = job;
   const snapshot = await testbed.takeSnapshot();
   const state: CrashState = {
@@ -63,14 +102,20 @@ async function judgeOutcome(
   const isCertain = ({ outcome, differences = [] }: CrashStep) =>
     (outcome === "safe" && hasEnded(job, snapshot)) || (outcome === "repeated" && differences.length === 0);
   // The recovery has the control run for a `--check` command that fails.
-  return steps.every(isCertain) && !(await testbed.runCheck()) ? steps : await tester.test(state, show);
+  if (steps.every(isCertain) && !(await testbed.runCheck())) return steps;
+  return isReused ? NEEDS_NEW_WORKERS : await tester.test(state, show);
 }
 
 /** Sends SIGTERM while the job awaits the reply to its first call or, if it makes none, after its first write. */
-export async function terminateDuringJob(
-  { job, judge }: PreparedJob,
+export const terminateDuringJob = ({ job, judge }: PreparedJob, show: ShowActivity): Promise<CrashStep[] | Obstacle> =>
+  stageOnWorkers(job, (staging) => stageTermination(staging, judge, show), job.testbed.hasOnlyData);
+
+async function stageTermination(
+  staging: Staging,
+  judge: RecoveryChecker,
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
+  const { job } = staging;
   const {
     testbed,
     recording: { queued },
@@ -86,9 +131,9 @@ export async function terminateDuringJob(
     isSignalled = true;
   }
 
-  await testbed.restartAt(queued.timeMs, { snapshot: queued, isPaused: testbed.hasOnlyData });
   if (testbed.hasOnlyData) {
     for await (const { snapshot } of stepWorkers(job, queued)) {
+      if (snapshot.effects.length === 0 && staging.isReused && isCompleted(job.recording, snapshot)) break;
       if (snapshot.effects.length === 0) continue;
       await terminate();
       break;
@@ -96,7 +141,7 @@ export async function terminateDuringJob(
     traffic.gate.open();
   } else {
     testbed.onCall = terminate;
-    await runWorkers(job, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone: () => isSignalled });
+    await runUntilFault(staging, () => isSignalled);
     testbed.onCall = undefined;
   }
   signal.throwIfAborted();
@@ -107,7 +152,8 @@ export async function terminateDuringJob(
   const mayFinish = (now: Snapshot) =>
     usesKnownQueue(job.recording) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
   await runWorkers(job, { isDone: () => hasExited, mustWait: (now) => mayFinish(now) && performance.now() < endMs });
-  return await judgeOutcome(job, new CrashPointTester(job, judge, () => []), "SIGTERM", show);
+  testbed.isAtRest = false;
+  return await judgeOutcome(staging, new CrashPointTester(job, judge, () => []), "SIGTERM", show);
 }
 
 /**
@@ -126,7 +172,9 @@ export async function failEachCall(
     if (!isMailCall(name)) runs.push(["rate limit", names.indexOf(name)]);
   const steps: CrashStep[] = [];
   for (const [kind, index] of runs) {
-    const outcome = await failCall(prepared, kind, index, show);
+    const outcome = await stageOnWorkers(prepared.job, (staging) =>
+      failCall(staging, prepared.judge, kind, index, show),
+    );
     if ("obstacle" in outcome) return outcome;
     steps.push(...outcome);
     if (steps.some(isCrashFailure)) break;
@@ -185,16 +233,17 @@ class FaultyProvider {
 }
 
 async function failCall(
-  { job, judge }: PreparedJob,
+  staging: Staging,
+  judge: RecoveryChecker,
   fault: ProviderFault,
   index: number,
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
+  const { job } = staging;
   const { testbed, recording } = job;
   const provider = new FaultyProvider(job, fault, index);
-  await testbed.restartAt(recording.queued.timeMs, { snapshot: recording.queued });
   testbed.onCall = (call) => provider.answer(call);
-  await runWorkers(job, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone: () => provider.lastFaultMs > 0 });
+  await runUntilFault(staging, () => provider.lastFaultMs > 0);
   const { hit } = provider;
   const isScheduled = ({ keys }: Snapshot) =>
     [...keys.values()].some(({ key }) => hasRole("open", String(key)) && !hasRole("running", String(key)));
@@ -208,7 +257,7 @@ async function failCall(
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
   const tester = new CrashPointTester(job, judge.forEffectsOf(recording), () => (fault === "lost reply" ? [hit] : []));
-  const steps = await judgeOutcome(job, tester, hit.identity, show, provider.hasAttemptEnded);
+  const steps = await judgeOutcome(staging, tester, hit.identity, show, provider.hasAttemptEnded);
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
-  return fault === "lost reply" ? steps : steps.map((step) => ({ ...step, refusal }));
+  return fault === "lost reply" || "obstacle" in steps ? steps : steps.map((step) => ({ ...step, refusal }));
 }

@@ -6,6 +6,7 @@ import { keyPattern } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
 import { CRASH_IDS, REDELIVERED_ID } from "../../service/plan.ts";
+import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import { isBrieflyDelayed, listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { findLibrary, hasRole } from "../../service/queues/queues.ts";
 import { listJobChildren } from "./job-children.ts";
@@ -58,6 +59,8 @@ export interface JobRecording {
   library: ReturnType<typeof findLibrary>;
 }
 
+/** Added to the gaps that were observed in a job, for timers that fire late. */
+export const IDLE_TIMEOUT_MARGIN_MS = 400;
 const EFFECT_TIMEOUT_MS = 30_000;
 const MAX_CRASH_STATES = 40;
 /** A write that still repeats this long after the job's last step comes from a timer. */
@@ -87,9 +90,11 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const hasEffect = () => recorder.latest.effects.length > 0;
   const hasAllEffects = () => hasEffect() && recorder.latest.effects.length >= new Set(testbed.job?.calls).size;
   const awaitsFollowUp = (now: Snapshot) => listKnownJobs(now).some((job) => isBrieflyDelayed(job, now.timeMs));
+  // The first run has already watched for work that follows the acknowledgement.
+  const endIdleMs = Math.min(backgroundWindowMs, (testbed.job?.idleMs ?? backgroundWindowMs) + IDLE_TIMEOUT_MARGIN_MS);
   const mayHaveEnded = () =>
     hasAllEffects() && !testbed.isRunningJob(recorder.latest) && !awaitsFollowUp(recorder.latest);
-  while (idleMs < (mayHaveEnded() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
+  while (idleMs < (mayHaveEnded() ? endIdleMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
     idleMs += await measureIdleMs(10);
     const knownEffects = recorder.latest.effects.length;
     const before = recorder.latest;
@@ -215,7 +220,7 @@ class StateRecorder {
     const changed = listChangedData(this.latest, snapshot);
     const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;
     this.latest = snapshot;
-    if (changed.length === 0) return false;
+    if (changed.every(isOfStalledCheck)) return false;
     this.current = {
       ...step,
       followsEffect: (this.hasEffectsInData ? snapshot.effects : effects).length > 0,

@@ -1,6 +1,7 @@
 // Lets the workers run freely, and watches the data until they have nothing left to do.
 import { keyPattern } from "../../redis/commands.ts";
-import { hasWaitingJob, usesKnownQueue } from "./job-state.ts";
+import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
+import { hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
 import type { JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -30,6 +31,8 @@ export interface TimedJob {
   hasConfirmedLoss?: boolean;
   /** The most calls that the job has in flight together. Measured only if a crash repeats an earlier call than the last. */
   concurrentCalls?: number;
+  /** True once a worker that had done the job before has not passed a situation. Its memory may be why, so no further worker is reused. */
+  needsNewWorkers?: boolean;
 }
 
 /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
@@ -65,7 +68,7 @@ export async function runWorkers(
     const [before, wasResting] = [snapshot, findBusyLimitMs(snapshot) === undefined];
     snapshot = await testbed.takeSnapshot();
     const changes = [
-      ...listChangedData(before, snapshot),
+      ...listChangedData(before, snapshot).filter((place) => !isOfStalledCheck(place)),
       ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
     ];
     // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
@@ -74,5 +77,6 @@ export async function runWorkers(
     if (wasResting) longestRestMs = Math.max(longestRestMs, idleMs);
     [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
   }
+  testbed.isAtRest = idleMs >= job.restLimitMs && isCompleted(recording, snapshot);
   return { snapshot, longestIdleMs, longestRestMs, elapsedMs: performance.now() - startMs };
 }

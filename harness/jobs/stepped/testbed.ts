@@ -66,6 +66,8 @@ export class CrashTestbed {
   readonly timeline: JobTimeline;
   /** The data before any worker took the job. */
   queued: Snapshot | undefined;
+  /** Whether the workers have finished a job of a known queue, and have been idle since. */
+  isAtRest = false;
   /** Selects the delayed jobs that are not tested, so that no clock jump may start them. */
   isPostponed: (job: KnownJob) => boolean = () => false;
   /** Decides what a stub does with an outside call. */
@@ -257,6 +259,7 @@ export class CrashTestbed {
     { snapshot, keepsEffects, earlierCalls = [], speed = 1, isPaused, areStalled }: RestartOptions = {},
   ): Promise<JobEffect[]> {
     let effects: JobEffect[] = [];
+    this.isAtRest = false;
     const { processes, traffic, data, signal } = this.deployment;
     await processes.crashAll(async () => {
       // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
@@ -265,6 +268,7 @@ export class CrashTestbed {
       traffic.gate.open();
       if (isPaused) traffic.gate.close(processes.listWorkerNames("any"));
       if (snapshot) {
+        this.clock?.set(snapshot.timeMs);
         await this.restore(snapshot);
         this.keptEffects = keepsEffects ? snapshot.effects : [];
         this.earlierCalls = earlierCalls;
@@ -286,9 +290,23 @@ export class CrashTestbed {
     return effects;
   }
 
-  private async restore({ timeMs, keys, journals }: Snapshot): Promise<void> {
+  /** Restores the data under the running workers. Their clock is not set back. */
+  async reuseWorkers(snapshot: Snapshot, isPaused = false): Promise<void> {
+    const { processes, traffic, testbed } = this.deployment;
+    await testbed.deliveries.holdWorkers();
+    await this.restore(snapshot);
+    this.isAtRest = false;
+    this.keptEffects = [];
+    this.earlierCalls = [];
+    this.inheritedJobs = listKnownJobs(snapshot);
+    processes.beginSchedule();
+    traffic.begin([], []);
+    traffic.describesStatements = true;
+    if (!isPaused) traffic.gate.open();
+  }
+
+  private async restore({ keys, journals }: Snapshot): Promise<void> {
     const { data, effects } = this.deployment;
-    this.clock?.set(timeMs);
     const { tables: failed } = await data.restore({ ...this.checkpoint, keys });
     for (const [database, journal] of journals)
       for (const [table, rows] of groupBy(journal, ({ table }) => table))

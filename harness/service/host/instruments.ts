@@ -41,6 +41,7 @@ export class Instruments {
     this.ports = routing.ports;
     this.outside = new StubRouter({
       ...{ ...routing, folder, isNodeOnly },
+      allowedPorts: plan.allowedPorts ?? [],
       usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });

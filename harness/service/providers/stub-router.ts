@@ -30,6 +30,7 @@ export interface StubRouterOptions {
   usesNodemailer: boolean;
   /** Whether all processes are Node, whose preloaded hook reaches the default stubs without a proxy. */
   isNodeOnly: boolean;
+  allowedPorts: readonly number[];
   /** Called when the service contacts a host that has no stub. */
   onUnstubbedHost(host: string): void;
   /** Receives errors thrown by the user's stub code. */
@@ -154,6 +155,7 @@ export class StubRouter {
           mail: await redirect(ANY_MAIL_HOST),
           refusalsFile: this.refusalsFile,
           sendmail: this.sendmail,
+          allowedPorts: this.options.allowedPorts,
         }
       : undefined;
     // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its source line.

@@ -16,6 +16,9 @@ const SORTED_SETS = {
 /** A delayed job's score is its time, shifted by 12 bits. */
 const SCORE_PER_MS = 4_096;
 
+/** The stack frame in which both libraries serialize a handler's result. */
+const STORING_RESULT_FRAME = /tryCatch \([^)]*\/bull(mq)?\//;
+
 /** A field that looks like JSON has been parsed. */
 const textSchema = z.unknown().transform((value) => (typeof value === "string" ? value : JSON.stringify(value)));
 
@@ -63,7 +66,7 @@ function readQueue(data: QueueData, queue: BullQueue, values: ReadonlyMap<string
     if (id.startsWith("repeat:") && state !== "ready" && state !== "running") return [];
     return {
       ...{ queue: queue.name, id, name: job.name, state, error: job.failedReason },
-      hasFailedAfterHandler: job.stacktrace?.includes(".moveToCompleted ") === true,
+      hasFailedAfterHandler: STORING_RESULT_FRAME.test(job.stacktrace ?? ""),
       // A stalled job uses none of its attempts.
       isRedeliverable: true,
       addedAtMs: job.timestamp,

@@ -24,6 +24,9 @@ export function listBullQueues(keys: KeyCopies): BullQueue[] {
   return [...queues.values()];
 }
 
+/** Whether only the periodic check for stalled jobs writes this key. */
+export const isOfStalledCheck = (key: string): boolean => /:stalled(-check)?$/.test(key);
+
 export const READY_STATES = ["wait", "prioritized"];
 export const OPEN_STATES = [...READY_STATES, "active", "paused", "delayed", "waiting-children"];
 

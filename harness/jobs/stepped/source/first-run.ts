@@ -6,10 +6,12 @@ import { LOOPBACK_HOST } from "../../../core/host-names.ts";
 import { SENDMAIL_REFUSAL } from "../../../core/own-servers/sendmail.ts";
 import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
+import type { Tables } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
 import { findFinalError, hasJobIn, listBullQueues } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
+import type { KnownJob } from "../../../service/queues/known-job.ts";
 import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
@@ -20,8 +22,15 @@ export class UntestableJob extends UsageError {}
 /** Thrown if the job fails without any fault, so that no other test of it may pass either. */
 export class FailingJob extends UntestableJob {}
 
-/** Thrown if the job sends one idempotency key with two different calls. That is a defect, and not a problem with the setup. */
-export class KeyReusingJob extends FailingJob {}
+/** Thrown if the job does harm without any fault. That is a defect, and not a problem with the setup. */
+export class DefectiveJob extends FailingJob {
+  readonly harm: "key reused" | "repeated";
+
+  constructor(harm: DefectiveJob["harm"], evidence: string) {
+    super(evidence);
+    this.harm = harm;
+  }
+}
 
 /** Celery stores no failure unless it has a result backend, so only its log shows one. */
 const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
@@ -39,12 +48,13 @@ function explainRefusal(address: string): string {
   if (address === SENDMAIL_REFUSAL)
     return "The job ran sendmail, which Holdfast refuses because its mail would really be sent. For this test, send the mail over SMTP, which has a stub at any host.";
   if (port in UNSEEN_STORES)
-    return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), whose data Holdfast cannot see. If the job does not need it, list "${UNSEEN_STORES[port]}" under \`ignore\` in a --scenario file.`;
+    return `The worker uses ${UNSEEN_STORES[port]} (port ${port}), which this run's network does not have. Start a test server on localhost, and add --allow-port ${port}. If the job does not need it, list "${UNSEEN_STORES[port]}" under \`ignore\` in a --scenario file.`;
   if (port in OWN_STORES)
     return `The worker could not reach ${OWN_STORES[port]} at ${address}. ${OWN_STORES[port] === "Redis" ? "Make it read REDIS_URL, or set its own variable with --env 'NAME={url}'" : "Add --postgres with your schema file or migration command"}.`;
   if (!port)
     return `The job called ${host || "an outside host"} with a protocol that has no stub. Only HTTP/1.1, HTTPS and SMTP have one. For this test, make its client use one of those.`;
-  return `The job could not reach ${address}. If that is an HTTP server, ${suggestStubFile(LOOPBACK_HOST.test(host) ? address : host)}`;
+  const isLocal = LOOPBACK_HOST.test(host);
+  return `The job could not reach ${address}. ${isLocal ? `If that is a test database, add --allow-port ${port}. ` : ""}If that is an HTTP server, ${suggestStubFile(isLocal ? address : host)}`;
 }
 
 /**
@@ -62,6 +72,13 @@ export function explainRefusals(
   });
   return refusal && explainRefusal(refusal);
 }
+
+/** Finds an endpoint that has carried out the same call more than once. */
+const findRepeatedCall = (calls: Tables): string | undefined =>
+  Object.keys(calls).find((route) => {
+    const { rows } = calls[route]!;
+    return new Set(rows.map((row) => JSON.stringify(row))).size < rows.length;
+  });
 
 /**
  * Call this before a worker takes the job. Call the returned function after the job: it throws a FailingJob unless the job succeeded.
@@ -82,7 +99,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     if (looksLikeError(line)) loggedError ??= line;
   };
 
-  async function findFailure(): Promise<[what: string, error: string | undefined] | undefined> {
+  async function findFailure(): Promise<[what: string, error: string | undefined, job?: KnownJob] | undefined> {
     const keys = await listKeyCopies(data.redis);
     const created = [...keys].flatMap(([id, { key }]) =>
       before.get(id)?.dump.equals(keys.get(id)!.dump) ? [] : String(key),
@@ -92,7 +109,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const failed = (await readKnownJobs(data, before)).find(
       ({ state, error }) => error !== undefined && state !== "completed",
     );
-    if (failed) return [`A job in the queue "${failed.queue}" failed`, failed.error];
+    if (failed) return [`A job in the queue "${failed.queue}" failed`, failed.error, failed];
     for (const queue of fed) {
       const error = findFinalError(queue, sent);
       if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
@@ -113,13 +130,14 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     deployment.onOutput = undefined;
     const [reused] = stubs.hasDefaults ? stubs.listReusedKeys() : [];
     if (reused)
-      throw new KeyReusingJob(
+      throw new DefectiveJob(
+        "key reused",
         `One job sent the same idempotency key twice with different content, so ${reused} was rejected.`,
       );
     const [failure, refusal] = [await findFailure(), explainRefusals(deployment, refusalsBefore)];
     if (!failure && refusal) throw new FailingJob(refusal);
     if (!failure) return;
-    const [what, error] = failure;
+    const [what, error, job] = failure;
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
     const advice =
       refusal ??
@@ -129,6 +147,10 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const quoted = error
       ? `:\n  ${quotable(stripVTControlCharacters(error).replace(/\s+/g, " ").trim())}`
       : `.${processes.quoteOutput()}`;
+    // A default stub's reply may be what fails the job. It cannot be once the handler has returned, or if the user wrote the stubs.
+    const isOwnFailure = job?.hasFailedAfterHandler || (job && call && new URL(call.url).host in stubs.services);
+    const repeated = isOwnFailure && !refusal && findRepeatedCall(stubs.listCalls());
+    if (repeated) throw new DefectiveJob("repeated", `Each attempt sent ${repeated}, and then failed${quoted}`);
     throw new FailingJob(`${what} without any fault${quoted}\n${advice}`);
   };
 }

@@ -49,6 +49,10 @@ export interface JobSummary {
   data: string[];
   /** The tables and columns that are not compared. */
   ignored: readonly string[];
+  /** True if a known queue would not run the job again after its worker's death. */
+  isDeliveredOnce?: boolean;
+  /** How long idle workers can still be busy with the job. Absent if they also do other work, which takes longer to tell from the job's. */
+  idleMs?: number | undefined;
 }
 
 export class JobSource implements ActionSource {
@@ -145,6 +149,7 @@ export class JobSource implements ActionSource {
       throw new UntestableJob(
         "The --start command stored nothing in this run's Redis or PostgreSQL. Make it use REDIS_URL or DATABASE_URL.",
       );
+    const jobs = await readKnownJobs(data, started.keys);
     const queued = await data.makeCheckpoint();
     player.stubs.received.length = 0;
     const requireSuccess = watchFirstRun(deployment, started.keys);
@@ -180,6 +185,9 @@ export class JobSource implements ActionSource {
     const lastCommands = this.findLastCommands(deployment, facts);
     if (this.facts) facts.row = this.facts.row;
     else {
+      const hasOtherWork = traffic.log.commands.some(
+        (one) => traffic.isBackgroundKind(one.kind) && !isQueueCommand(one, facts),
+      );
       const written = await listWrittenData(deployment, facts, queued);
       this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
@@ -191,6 +199,8 @@ export class JobSource implements ActionSource {
         ...written.summary,
         data: written.summary.data.filter((name) => !ignore.includes(name)),
         ignored: ignore,
+        isDeliveredOnce: jobs.length > 0 && jobs.every(({ isRedeliverable }) => !isRedeliverable),
+        idleMs: jobs.length > 0 && !hasOtherWork ? facts.idleMs : undefined,
       };
     }
     this.facts = facts;

@@ -53,6 +53,7 @@ export function redirectHosts(redirects: readonly HostRedirect[], defaults?: Def
     const host =
       hosts.find((name) => findAddress(name) === destination.host) ?? String(destination.host || "localhost");
     const port = Number(destination.port);
+    if (defaults?.allowedPorts.includes(port) && !isOutside(host)) return undefined;
     const [redirect = defaults && chooseDefault(defaults, host, port)] = [`${host}:${port}`, host].flatMap((name) =>
       redirects.filter(({ place }) => place === name),
     );

@@ -17,6 +17,8 @@ export interface DefaultRedirects {
   refusalsFile: string;
   /** The program that the process starts in place of any `sendmail`. */
   sendmail: string;
+  /** The ports of localhost at which the user's own servers may be reached. */
+  allowedPorts: readonly number[];
 }
 
 export interface PreloadSettings {
