@@ -122,7 +122,7 @@ export class CrashPointTester {
         timeline: this.tell(state, newEffects, recovery),
         lacksStalledCheck: recovery.lacksStalledCheck,
         wasAcknowledged: isCompleted(this.job.recording, state.snapshot),
-        ending: readEnding(this.job.recording, recovery.snapshots.at(-1)!),
+        ending: readEnding(this.job.recording, recovery.snapshots),
       };
     });
   }
@@ -153,7 +153,7 @@ export class CrashPointTester {
   /** Lists what the run assumed, if the job depended on it. */
   private findConditions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "conditions"> {
     const wasRetried =
-      readEnding(this.job.recording, recovery.snapshots.at(-1)!)?.state === "retried" || crash.hasFailedAttempt;
+      readEnding(this.job.recording, recovery.snapshots)?.state === "retried" || crash.hasFailedAttempt;
     const retries = wasRetried && describeRetryCondition(this.plan);
     const conditions = [...listConditions(listAllEffects(crash, recovery)), ...(retries ? [retries] : [])];
     return conditions.length > 0 ? { conditions } : {};

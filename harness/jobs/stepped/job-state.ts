@@ -57,9 +57,9 @@ export const isRetrying = (now: Snapshot, isRunning = false): boolean =>
     (job) => isRetryDue(job, now.timeMs) || (isRunning && job.state === "running" && job.error !== undefined),
   );
 
-/** How the job ended. Undefined if it is still open or has been removed. */
-export function readEnding(recording: Recording, now: Snapshot): CrashStep["ending"] {
-  const jobs = listOwnJobs(recording, now);
+/** How the job ended, by the last snapshot in which its queue still kept it. Undefined if it was open there. */
+export function readEnding(recording: Recording, snapshots: readonly Snapshot[]): CrashStep["ending"] {
+  const jobs = snapshots.map((now) => listOwnJobs(recording, now)).findLast((own) => own.length > 0) ?? [];
   if (jobs.length === 0 || jobs.some(isOpen)) return undefined;
   const failed = jobs.find(({ state }) => state === "failed");
   const { error } = failed ?? jobs.find((job) => job.error !== undefined) ?? {};

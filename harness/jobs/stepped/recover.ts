@@ -14,7 +14,7 @@ import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
 import { hasJobIn } from "../../service/queues/bull-keys.ts";
 import { listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
-import { isCompleted, isRetrying } from "./job-state.ts";
+import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
@@ -238,8 +238,18 @@ export class CrashRecovery {
     const awaitsTimer = (now: Snapshot) =>
       listKnownJobs(now).some(({ state, markStalled }) => state === "running" && !markStalled);
 
-    for (const period of this.planPeriods(state, earlier)) {
+    // Once its queue has ended an unfinished job, only a task of the program can repair it. The confirmation tries every jump for that.
+    const isGivenUp = (now: Snapshot) =>
+      !earlier &&
+      !wasComplete &&
+      plan.recoverWithinMs === undefined &&
+      usesKnownQueue(this.recording) &&
+      !hasOpenJob(this.recording, now);
+
+    const periods = this.planPeriods(state, earlier);
+    for (const period of periods) {
       if (isSettled()) break;
+      if (period !== periods.at(-1) && recovery.snapshots.slice(-1).some(isGivenUp)) continue;
       await play(period);
       if (period.fromMs === returnMs && !isSettled() && awaitsTimer(recovery.snapshots.at(-1)!)) await waitForSweeper();
     }
@@ -306,9 +316,9 @@ export class CrashRecovery {
     const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
     const hasData = hasOwnData(recording, snapshot);
     const returnMs = findReturnMs(snapshot);
-    const immediateMs = earlier || (hasData && returnMs === undefined) ? [0] : [];
+    const immediateMs = (earlier || hasData) && returnMs === undefined ? [0] : [];
     // Before a known queue takes the job back, only the program's own data can give workers anything to do.
-    const jumpsMs = [...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])].filter(
+    const jumpsMs = [...JUMPS_MS, ...(earlier && returnMs === undefined ? EXTRA_CLOCK_JUMPS_MS : [])].filter(
       (ms) => hasData || ms > (returnMs ?? 0),
     );
     const periods = planRecovery(

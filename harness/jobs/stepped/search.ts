@@ -175,7 +175,7 @@ async function testSteps(
       outcome === "key reused" ||
       (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
     if (!listFailures().every(isCertain)) {
-      results[index] = await test(state, "confirming crash");
+      results[index] = await test(state, `seen: ${listFailures()[0]}; confirming crash`);
       for (const outcome of listFailures()) confirmed.add(outcome);
       job.hasConfirmedLoss = confirmed.has("lost") || confirmed.has("half-done");
     }
