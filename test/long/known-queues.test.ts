@@ -47,7 +47,7 @@ test("a follow-up job that is added twice needs a jobId, and then passes", async
 
 test("a job that outlasts its lock is blamed on the TTL", async () => {
   const { exitCode, text } = await run("outlastsLock", "redeliver");
-  expect(text).toMatch(/had expired\. Its TTL is 300 ms/);
+  expect(text).toMatch(/had expired\. Its TTL is 1 s/);
   expect(exitCode).toBe(1);
 });
 
