@@ -105,6 +105,8 @@ function assignHandedOverKeys(entries: readonly KeyLifetime[], trace: readonly T
     const { worker } = request.detail;
     if (other || type !== "string" || !mayBeToken(token) || worker === undefined || written.worker === undefined)
       continue;
+    // A script may have rewritten the entry for later holders. Its first command then says nothing about this token.
+    if (!written.event.detail.args.includes(token)) continue;
     const isReadFromRedis = written.event.detail.scriptArgs?.includes(token) === false;
     if (request.atNs < written.event.atNs && (worker !== written.worker || isReadFromRedis))
       Object.assign(entry!, { written: { ...written, worker }, requestedBy: request });

@@ -22,7 +22,7 @@ async function explore(call) {
 test.each([
   [
     "renewing",
-    /stopped renewing .* \S+from-applications.mjs:\d+.*EVAL gets an error → READONLY.*k1 expires.*Fix: Catch errors.*✗ renewal/,
+    /stopped renewing .* \S+from-applications.mjs:\d+.*EVAL gets an error → READONLY.*k1 expires.*Fix: Keep renewing after an error.*✗ renewal/,
   ],
   ["twoKeys", /NX → OK.*NX → nil.*deadlock.*blocked all workers for.*No fault is needed\. Fix: Take all keys/],
   [

@@ -1,7 +1,7 @@
 // A decoy has the symptom of a well-known sync bug, but another cause. The finding must not print that bug's cause or fix.
 import { expect, test } from "vitest";
-import { diagnose } from "../../../harness/converge/oracles/diagnosis.ts";
-import { search } from "../../fixtures/converge/search-fixture.ts";
+import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
+import { search } from "../fixtures/converge/search-fixture.ts";
 
 const describeCauses = ({ causes, crdt }) =>
   causes.map((failure) => Object.values(diagnose(failure, crdt.regionIds) ?? {}).join(" "));
