@@ -58,13 +58,13 @@ function renderTitle(defect: Defect, paint: TerminalStyles, width: number): stri
   if (defect.place === undefined) return lines.join("\n");
   const place = paint.link(escapeAndTruncate(defect.place, 300));
   const last = lines.pop()!;
-  return [...lines, alignRight(last, place, width) ?? `${last}\n${INDENT}${place}`].join("\n");
+  return [...lines, alignRight(last, place, width, 1) ?? `${last}\n${INDENT}${place}`].join("\n");
 }
 
 /** Puts `right` at the end of the line. Undefined if there is no room for it. */
-function alignRight(left: string, right: string, width: number): string | undefined {
+function alignRight(left: string, right: string, width: number, gap = 2): string | undefined {
   const room = width - terminalWidthOf(left);
-  return room >= terminalWidthOf(right) + 2 ? left + padStart(right, room) : undefined;
+  return room >= terminalWidthOf(right) + gap ? left + padStart(right, room) : undefined;
 }
 
 export const renderCodeAndSteps = (defect: Defect, paint: TerminalStyles, width: number): string =>

@@ -16,6 +16,7 @@ import {
   isSameBug,
   rankSeverity,
 } from "./finding.ts";
+import type { JobRedeliveryOptions } from "./job-search.ts";
 import {
   type JudgedRun,
   mayStillRecover,
@@ -57,9 +58,9 @@ export class Findings {
   /** Violations that disappeared once the service was given time to recover. */
   private readonly repaired = new Set<string>();
   private readonly known: FindingKey[];
-  private readonly options: SearchOptions;
+  private readonly options: SearchOptions & JobRedeliveryOptions;
 
-  constructor(options: SearchOptions) {
+  constructor(options: SearchOptions & JobRedeliveryOptions) {
     this.options = options;
     this.known = [...(options.known ?? [])];
   }
@@ -74,11 +75,13 @@ export class Findings {
           (kind) => kind !== violation.kind,
         );
         if (kinds.length === 0) return confirmed;
+        const isOnlyConcurrent = kinds.join() === "the job at the same time";
+        // The worker test has a row for concurrent deliveries.
+        if (isOnlyConcurrent && this.options.deliveries) return { ...confirmed, alike: kinds.map(String) };
         const more = kinds.length > MAX_LISTED_DUPLICATES ? `; and ${kinds.length - MAX_LISTED_DUPLICATES} more` : "";
-        const also =
-          kinds.join() === "the job at the same time"
-            ? "Concurrent deliveries fail too."
-            : `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
+        const also = isOnlyConcurrent
+          ? "Concurrent deliveries fail too."
+          : `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
         return {
           ...confirmed,
           alike: kinds.map(String),

@@ -126,7 +126,7 @@ export const PROVIDERS: readonly Provider[] = [
       {
         paths: /^\/emails(\/batch)?$/,
         read: ({ headers }) => headers["idempotency-key"],
-        advice: "Send an Idempotency-Key header that names the work. Resend's SDK has the option idempotencyKey.",
+        advice: "Send an Idempotency-Key header that names the work (in the SDK, idempotencyKey).",
         rejectChange: () => refuseAsResend("invalid_idempotent_request", REUSED, 409),
       },
     ],
