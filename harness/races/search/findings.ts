@@ -16,7 +16,6 @@ import {
   isSameBug,
   rankSeverity,
 } from "./finding.ts";
-import type { JobRedeliveryOptions } from "./job-search.ts";
 import {
   type JudgedRun,
   mayStillRecover,
@@ -31,6 +30,9 @@ const REQUIRED_REPRODUCTIONS = 2;
 /** A race is retried after up to this many failed attempts to reproduce it, because request timing is uncontrolled once the injected pause ends. */
 const MAX_FAILED_REPRODUCTIONS = 2;
 const MAX_LISTED_DUPLICATES = 5;
+
+/** `deliveries` is set if the report has a row for each kind of redelivery. */
+type FindingOptions = SearchOptions & { deliveries?: object | undefined };
 
 interface ViolationOccurrence {
   profiler: Profiler;
@@ -58,9 +60,9 @@ export class Findings {
   /** Violations that disappeared once the service was given time to recover. */
   private readonly repaired = new Set<string>();
   private readonly known: FindingKey[];
-  private readonly options: SearchOptions & JobRedeliveryOptions;
+  private readonly options: FindingOptions;
 
-  constructor(options: SearchOptions & JobRedeliveryOptions) {
+  constructor(options: FindingOptions) {
     this.options = options;
     this.known = [...(options.known ?? [])];
   }
