@@ -115,6 +115,8 @@ const isCounted = ({ metric, rule }: ComparedMetric): boolean => metric === "com
 
 function whyNotNoise(regressed: readonly ComparedMetric[]): string {
   if (regressed.some((one) => isCounted(one) && one.p === null)) return "the cause does not depend on the machine";
+  if (regressed.some(({ metric }) => metric === "growth" || metric === "stall"))
+    return "a busy machine does not explain the change";
   if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "the change is statistically significant";
   return regressed.some(({ judgedBy }) => judgedBy === "factor")
     ? "the change is too large to be explained by different machines"
