@@ -38,6 +38,12 @@ test("a delayed follow-up job is named as not tested, and is no repeat", async (
   expect(result.leftOut.join()).toContain('the delayed job "reminder" in the queue "mail"');
 });
 
+test("a follow-up job with a short delay counts as its origin's work", async () => {
+  const { rows, text } = await run("reminds", "second-job", "--env", "DELAY_MS=1500");
+  expect(text).toContain("POST api.resend.com/emails (2 times)");
+  expect(rows, text).toEqual(["passed: once"]);
+});
+
 test("a follow-up job that is added twice needs a jobId, and then passes", async () => {
   const broken = await run("forwards", "redeliver,worker-terminate", "--bail");
   expect(broken.text).toContain("Fix: Add the follow-up job with a `jobId`");
@@ -56,8 +62,8 @@ test("the provider's faults reuse a worker", async () => {
   const options = ["--workers", "1", "--env", `STARTS_FILE=${file}`];
   const { exitCode, text } = await run("plain", "provider-error,provider-reply-lost", ...options);
   expect(exitCode, text).toBe(0);
-  // One worker learns the job, one records it, and one does the control run and every fault.
-  expect(readFileSync(file, "utf8")).toHaveLength(3);
+  // One worker learns the job, one records it, one does the control run, and one gets all three faults.
+  expect(readFileSync(file, "utf8")).toHaveLength(4);
 });
 
 test("a worker that remembers its jobs is replaced, so its loss is still found", async () => {

@@ -62,6 +62,8 @@ export interface JobRecording {
 /** Added to the gaps that were observed in a job, for timers that fire late. */
 export const IDLE_TIMEOUT_MARGIN_MS = 400;
 const EFFECT_TIMEOUT_MS = 30_000;
+const UNRESTORED_STORE =
+  ' It may remember its first run in the server of --allow-port, which Holdfast cannot restore. For this test, keep its "done" marker in Redis.';
 const MAX_CRASH_STATES = 40;
 /** A write that still repeats this long after the job's last step comes from a timer. */
 const PERIODIC_AFTER_IDLE_MS = 500;
@@ -124,7 +126,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
       throw new UntestableJob("--start adds several jobs; use {id} to add one at a time.");
   }
   if (!testbed.job) await requireSuccess();
-  if (!hasEffect()) throw new UntestableJob("The job had no effect.");
+  if (!hasEffect()) throw new UntestableJob(`The job had no effect.${plan.allowedPorts ? UNRESTORED_STORE : ""}`);
   const { states, latest: finished, sampledCommands } = recorder;
   const steps = { queued, finished, states };
   testbed.isPostponed = (job) => job.state === "delayed" && isLeftJob(steps, job);

@@ -6,10 +6,12 @@ import { hasRole } from "../../service/queues/queues.ts";
 import { rerunJob } from "./controls.ts";
 import { CrashPointTester } from "./crash-point.ts";
 import { removeHeartbeats } from "./heartbeats.ts";
+import { usesKnownQueue } from "./job-state.ts";
 import { RecoveryChecker } from "./judge.ts";
 import { holdSeveralJobs, killJobChild, type Obstacle } from "./other-crashes.ts";
 import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts";
 import { runWorkers, type TimedJob } from "./run-workers.ts";
+import { listChangedData } from "./snapshot.ts";
 import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
 import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
@@ -142,13 +144,21 @@ async function testSteps(
           changed.every((place) => library?.owns(place) && hasRole("noJobs", place)),
       );
 
+  /** Whether the job still waits as it was added. A known queue's worker may have taken a wake-up signal, which new workers do not need. */
+  const isUntouched = (state: CrashState) =>
+    state === states[0] ||
+    (usesKnownQueue(recording) &&
+      listChangedData(recording.queued, state.snapshot).every(
+        (place) => library?.owns(place) && hasRole("noJobs", place),
+      ));
+
   async function test(state: CrashState, activity: string): Promise<CrashStep[]> {
     const { command, statement, changed } = state;
     const position = `${activity} ${states.indexOf(state) + 1} of ${states.length}`;
     show(position);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
-      (state === states[0] || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
+      (isUntouched(state) || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: command, statement, outcome: "safe", changed }];
     return await tester.test(state, (wait) => show(`${position}, ${wait}`));

@@ -106,6 +106,10 @@ export class Processes {
     );
   }
 
+  get servesRequests(): boolean {
+    return this.options.plan.http === true;
+  }
+
   get servers(): ServiceProcess[] {
     return this.members.filter(({ host }) => host !== undefined);
   }

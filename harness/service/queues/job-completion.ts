@@ -7,6 +7,8 @@ import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
 import { hasJobIn } from "./bull-keys.ts";
 import { isQueueCommand } from "./job-commands.ts";
+import type { KnownJob } from "./known-job.ts";
+import { isAboutToRun, isBrieflyDelayed, readKnownJobs } from "./known-jobs.ts";
 import type { QueuedJob } from "./queued-job.ts";
 import { hasRole } from "./queues.ts";
 
@@ -35,8 +37,12 @@ export class JobCompletionDetector {
     const workers = this.parts.processes.listWorkerNames("any");
     const endMs = traffic.nowMs() + JOB_TIMEOUT_IN_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
     let [idleForMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
+    const followsDelays = job.library !== undefined && !this.parts.processes.servesRequests;
+    const listFollowUps = followsDelays ? this.trackFollowUps() : async () => [];
+    let isFollowUpOpen = false;
     const goesOn = async () =>
       idleForMs < idleMs ||
+      isFollowUpOpen ||
       traffic.hasOpenTransaction(workers) ||
       (idleForMs < MAX_SILENCE_OF_RUNNING_JOB_MS && (await seemsBusy()));
     while ((await goesOn()) && traffic.nowMs() < endMs) {
@@ -45,9 +51,17 @@ export class JobCompletionDetector {
       await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
       if (await processes.isIdle()) idleForMs += traffic.nowMs() - polledAtMs;
       const fresh = commands.slice(seen);
-      if (idleForMs > MIN_BACKGROUND_TIMER_INTERVAL_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
+      // A delayed follow-up job also begins after an idle period, but its commands are the job's work.
+      if (idleForMs > MIN_BACKGROUND_TIMER_INTERVAL_MS && !isFollowUpOpen)
+        this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
       if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
         [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
+      if (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS) {
+        const open = await listFollowUps();
+        isFollowUpOpen = open.length > 0;
+        // On a busy machine, only a part of a delay counts as idle time.
+        longestMs = Math.max(longestMs, ...open.map(({ addedAtMs, dueAtMs }) => dueAtMs - addedAtMs));
+      }
       [seen, effectMs] = [seen + fresh.length, effects.lastMs];
     }
     return longestMs;
@@ -72,6 +86,19 @@ export class JobCompletionDetector {
       if (!hasAsked()) return true;
       const keys = await listKeyCopies(this.parts.data.redis);
       return hasJobIn(["active"], keys) || [...keys.values()].some(({ key }) => hasRole("running", String(key)));
+    };
+  }
+
+  /** Returns a function that lists the jobs of a known queue that have a short delay, or have been seen with one and have not finished. */
+  private trackFollowUps(): () => Promise<KnownJob[]> {
+    const delayed = new Set<string>();
+    return async () => {
+      const jobs = await readKnownJobs(this.parts.data, new Map());
+      const identify = ({ queue, id }: KnownJob) => `${queue} ${id}`;
+      for (const job of jobs) if (isBrieflyDelayed(job, Date.now())) delayed.add(identify(job));
+      return jobs.filter(
+        (job) => delayed.has(identify(job)) && (job.state === "running" || isAboutToRun(job, Date.now())),
+      );
     };
   }
 

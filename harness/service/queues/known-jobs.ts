@@ -44,6 +44,12 @@ export const isBrieflyDelayed = (job: KnownJob, nowMs: number): boolean =>
   job.dueAtMs - job.addedAtMs < MAX_AWAITED_DELAY_MS + 1 &&
   isDueWithin(job, nowMs, Number.POSITIVE_INFINITY);
 
+/** Whether a waiting job is due soon, and not so late that nobody will start it. */
+export const isAboutToRun = ({ state, dueAtMs }: KnownJob, nowMs: number): boolean =>
+  (state === "ready" || state === "delayed") &&
+  dueAtMs - nowMs <= MAX_AWAITED_DELAY_MS &&
+  nowMs - dueAtMs < MAX_LATENESS_MS;
+
 /** Whether a job has failed an attempt, and its next one is ready or due soon. */
 export const isRetryDue = (job: KnownJob, nowMs: number): boolean =>
   job.error !== undefined && (job.state === "ready" || isDueWithin(job, nowMs, MAX_AWAITED_BACKOFF_MS));

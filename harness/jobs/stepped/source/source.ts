@@ -21,8 +21,7 @@ import {
   listQueueFields,
 } from "../../../service/queues/job-commands.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
-import type { KnownJob } from "../../../service/queues/known-job.ts";
-import { isBrieflyDelayed, readKnownJobs } from "../../../service/queues/known-jobs.ts";
+import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
 import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenario/trial.ts";
@@ -169,8 +168,8 @@ export class JobSource implements ActionSource {
       );
     const job = added.narrowTo(sources);
     const isWorkerBusy = deliveries.completion.trackWorker(job);
-    const goesOn = (one: KnownJob) => one.state === "running" || isBrieflyDelayed(one, Date.now());
-    const seemsBusy = async () => (await isWorkerBusy()) || (await readKnownJobs(data, started.keys)).some(goesOn);
+    const seemsBusy = async () =>
+      (await isWorkerBusy()) || (await readKnownJobs(data, started.keys)).some(({ state }) => state === "running");
     await deliveries.freeWorkers();
     const facts = await deliveries.describe(added, sources, waitedMs);
     const knownMs = this.longestIdleMs;
