@@ -86,7 +86,9 @@ export async function explainRejectedRun(
   if (!(error instanceof NothingToCheckError) || hasOtherPlans || values.network === "host") return error;
   const request = {
     plan: buildAppPlanFromOptions({ ...values, workers: 1, network: "private" }, command, chooseAppRunMode({})),
-    ...{ postgres: values.postgres, redisBin: values.redisBin, reporters: [] },
+    ...{ postgres: values.postgres, redisBin: values.redisBin },
+    // Nothing is stored or reported.
+    ...{ argv: io.argv, outFolder: io.cwd, json: false, reporters: [] },
     commandLine: replayCommand("app", appOptionTable, options, {}) + formatProgramArguments(command),
   };
   const needs = {

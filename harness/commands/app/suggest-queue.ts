@@ -15,7 +15,7 @@ import type { CommandIo } from "../io.ts";
 import type { RunRequest } from "../run.ts";
 import { openAppTestEnvironment } from "./surroundings.ts";
 
-export interface QueueSearchRequest extends Pick<RunRequest, "reporters"> {
+export interface QueueSearchRequest extends RunRequest {
   plan: AppPlan;
   postgres: string | undefined;
   redisBin: string | undefined;
