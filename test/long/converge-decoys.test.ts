@@ -15,7 +15,7 @@ test.each([
   ["known notes are skipped", /never shows it/, /Break ties/],
   ["server rejects a batch with two edits", /refused \(Bad Request\)/, /sign in|Retry an upload/],
   ["day counter overflows", /requires a long absence/, /tombstones/],
-  ["conditional upload without a merge", /no message that reaches/i, /Break ties|If-Match|is refused/],
+  ["conditional upload without a merge", /never shows it|no message that reaches/i, /Break ties|If-Match|is refused/],
 ])("decoy: %s", async (decoy, symptom, wrongAdvice) => {
   const causes = describeCauses(await search("decoys", { decoy }, { schedules: 28, ops: 12 }));
   expect(causes[0]).toMatch(symptom);

@@ -16,20 +16,23 @@ export function diagnoseReadThenWrite(entries: Statements): { cause: string; fix
   const writes = statements.filter(({ text }) => text.startsWith(verb));
   const isByBoth = (own: Statements) => new Set(own.map(({ process }) => process)).size > 1;
   if (!["INSERT", "UPDATE", "DELETE"].includes(verb) || !isByBoth(reads) || !isByBoth(writes)) return undefined;
+  // A reply may be an entry of its own, with its statement's text.
+  const resultsOf = (own: Statements): string[] =>
+    entries.flatMap(({ text, reply }) => (reply !== undefined && own.some((one) => one.text === text) ? reply : []));
   return {
     cause: `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}.`,
-    fix: chooseFix(verb, reads, writes),
+    fix: chooseFix(verb, resultsOf(reads), resultsOf(writes)),
   };
 }
 
 /** Chooses the fix by the statements' results, which show what the code already does. */
-function chooseFix(verb: string, reads: Statements, writes: Statements): string {
-  if (writes.some(({ reply = "" }) => /^(INSERT 0|UPDATE|DELETE) 0$/.test(reply)))
+function chooseFix(verb: string, reads: readonly string[], writes: readonly string[]): string {
+  if (writes.some((reply) => /^(INSERT 0|UPDATE|DELETE) 0$/.test(reply)))
     return `The second ${verb} changed no row. Continue only if it has changed one.`;
   if (verb === "UPDATE") return "Use a single conditional UPDATE, or SELECT … FOR UPDATE in a transaction.";
   const lockRow = "lock a shared row with FOR UPDATE before the read";
   // A read that counts rows, or finds some, enforces a limit. A unique index would then reject valid rows.
-  return verb === "INSERT" && reads.every(({ reply }) => reply === "no rows")
+  return verb === "INSERT" && reads.slice(0, 2).every((reply) => reply === "no rows")
     ? `If the row must be unique, use a unique index with ON CONFLICT. Otherwise, ${lockRow}, in a transaction.`
     : `In a transaction, ${lockRow}.`;
 }
