@@ -292,7 +292,9 @@ export class JobDeliveryController implements JobDelivery {
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const requeued = await job.putAgain(action.job!.row?.kept ?? []);
-    const isTaken = await this.offerKnown(requeued, action.job!, "second");
+    // The paused command may be a follow-up job's, which any worker can have taken.
+    const isSecondPaused = pause !== undefined && !processes.listWorkerNames("first").includes(pause.sender);
+    const isTaken = await this.offerKnown(requeued, action.job!, isSecondPaused ? "first" : "second");
     const hasBegun = () =>
       !isTaken ||
       commands
