@@ -150,7 +150,11 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     // A default stub's reply may be what fails the job. It cannot be once the handler has returned, or if the user wrote the stubs.
     const isOwnFailure = job?.hasFailedAfterHandler || (job && call && new URL(call.url).host in stubs.services);
     const repeated = isOwnFailure && !refusal && findRepeatedCall(stubs.listCalls());
-    if (repeated) throw new DefectiveJob("repeated", `Each attempt sent ${repeated}, and then failed${quoted}`);
+    if (repeated)
+      throw new DefectiveJob(
+        "repeated",
+        `Each attempt sent ${repeated}, and then failed${quoted.replace(/\s+/g, " ")}`,
+      );
     throw new FailingJob(`${what} without any fault${quoted}\n${advice}`);
   };
 }
