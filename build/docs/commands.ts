@@ -5,20 +5,25 @@ import { flagText, listOptionEnvVariableNames, type OptionMetadata } from "../..
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 import { modesSection } from "./modes.ts";
 
+/** The command whose table first had a row, by the row's text. */
+type DescribedOptions = Map<string, string>;
+
 /** Every command with its arguments, options and examples. */
 export async function commandsPage(): Promise<string> {
   const sections: string[] = [];
   // One after the other. If several are loaded at once, jiti can return a module that is not complete.
-  for (const { summary, load } of commandIndex) sections.push(section(summary, await load()));
+  const described: DescribedOptions = new Map();
+  for (const { summary, load } of commandIndex) sections.push(section(summary, await load(), described));
   return page(
     "Commands",
     "Each option can be a flag, an environment variable or a [configuration key](../configuration.md): `--job-time`, " +
-      "`HARNESS_JOB_TIME` or `jobTime`. `harness COMMAND --help-all` prints the same options.",
+      "`HARNESS_JOB_TIME` or `jobTime`. A row names only a variable that does not follow this rule. " +
+      "`harness COMMAND --help-all` prints the same options.",
     [common(), ...sections],
   );
 }
 
-function section(summary: string, command: Command): string {
+function section(summary: string, command: Command, described: DescribedOptions): string {
   const { name, note, positionals = [], options, examples } = command;
   const words = positionals.map(({ name: word, required, many }) =>
     required ? `${word}${many ? "..." : ""}` : `[${word}${many ? "..." : ""}]`,
@@ -39,7 +44,7 @@ function section(summary: string, command: Command): string {
             ]),
           ),
         ]),
-    ...(own.length === 0 ? [] : [optionTable(own)]),
+    ...(own.length === 0 ? [] : [optionTable(own.map(optionRow).map((row) => referToFirst(row, name, described)))]),
     "Examples:",
     definitions(examples.map(({ command: example, does }) => [`harness ${example}`, does])),
     ...(name === "app" ? [modesSection()] : []),
@@ -50,20 +55,29 @@ const common = (): string =>
   [
     "## Common options",
     "These options apply to every command that runs a test. In a configuration file, common options go at the top level.",
-    optionTable(Object.entries(commonOptions)),
+    optionTable(Object.entries(commonOptions).map(optionRow)),
   ].join("\n\n");
 
-function optionTable(options: readonly (readonly [string, OptionMetadata])[]): string {
-  return table(
-    ["flag", "variable", "description"],
-    options.map(([key, option]) => [
-      code(option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`),
-      listOptionEnvVariableNames(key, option)
-        .map((name) => code(name))
-        .join(", "),
-      describeOption(option),
-    ]),
-  );
+type Row = readonly [flag: string, description: string];
+
+const optionTable = (rows: readonly Row[]): string => table(["flag", "description"], rows);
+
+function optionRow([key, option]: readonly [string, OptionMetadata]): Row {
+  const flag = flagText(key, option);
+  const variables = listOptionEnvVariableNames(key, option);
+  const followsRule = variables.length === 1 && !flag.startsWith("--no-");
+  return [
+    code(option.boolean ? flag : `${flag} ${option.argument ?? "VALUE"}`),
+    describeOption(option) + (followsRule ? "" : `. Variable: ${variables.map(code).join(", ")}`),
+  ];
+}
+
+/** Replaces a description with a link, if an earlier command has the same option. */
+function referToFirst(row: Row, command: string, described: DescribedOptions): Row {
+  const first = described.get(row.join());
+  if (first !== undefined) return [row[0], `See [${first}](#harness-${first})`];
+  described.set(row.join(), command);
+  return row;
 }
 
 function defaultOf({ default: preset, whenAbsent, boolean }: OptionMetadata): string {

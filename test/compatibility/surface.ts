@@ -54,8 +54,12 @@ export async function surfaceOf(root: string): Promise<string[]> {
 /** Reads the environment variables from the command reference, which is generated from the options and kept current by a test. */
 function variablesOf(root: string): string[] {
   const reference = readFileSync(join(root, "docs/reference/commands.md"), "utf8");
-  return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| (`HARNESS_[^|]+)/gm)].flatMap(([, flag, cell]) =>
-    cell.match(/HARNESS_\w+/g).map((name) => `variable ${name} ${flag}`),
+  // Releases up to 0.9.0 name every variable. Later ones name only those that are not the flag in capitals.
+  return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| (?:(`HARNESS_[^|]+)|.*Variable: (.+))?/gm)].flatMap(
+    ([, flag, column, named]) => {
+      const regular = `HARNESS_${flag.slice(2).toUpperCase().replaceAll("-", "_")}`;
+      return (column ?? named ?? regular).match(/HARNESS_\w+/g).map((name) => `variable ${name} ${flag}`);
+    },
   );
 }
 
