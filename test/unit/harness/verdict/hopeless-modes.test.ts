@@ -4,7 +4,7 @@ import { flagName } from "../../../../harness/core/config/option.ts";
 import { appOptions } from "../../../../harness/jobs/options.ts";
 import { MODES } from "../../../fixtures/hopeless/modes.ts";
 
-const WITHOUT_VERDICT = "agent worker proxy lab bench accept report export list schema doctor init completion";
+const WITHOUT_VERDICT = "agent worker proxy lab bench accept report export list schema doctor scan init completion";
 const NO_MODES = {
   output: "json quiet color printConfig dryRun showOutput write inspect break",
   "shipped subjects only": "zoo selfTest",
