@@ -158,7 +158,8 @@ async function stageTermination(
 
 /**
  * Gives each of the job's outside calls a fault, in separate runs. Only calls are compared, because data may rightly record a failed attempt.
- * A job that survives the errors then gets a rate limit at each of its endpoints.
+ * A job that survives the errors then gets a rate limit at each of its endpoints. A job that retries a lost reply by itself, as SDKs do, then
+ * has those retries refused, because the queue's next attempt may send another idempotency key.
  */
 export async function failEachCall(
   prepared: PreparedJob,
@@ -167,14 +168,17 @@ export async function failEachCall(
 ): Promise<CrashStep[] | Obstacle> {
   const calls = prepared.job.recording.finished.effects.filter(({ call }) => call).slice(0, MAX_FAULTED_CALLS);
   const names = calls.map(({ identity }) => identity);
-  const runs: [ProviderFault, number][] = names.map((_, index) => [fault, index]);
+  const runs: CallFault[] = names.map((_, index) => ({ fault, index, lasts: fault === "error" }));
   for (const name of fault === "error" ? new Set(names) : [])
-    if (!isMailCall(name)) runs.push(["rate limit", names.indexOf(name)]);
+    if (!isMailCall(name)) runs.push({ fault: "rate limit", index: names.indexOf(name), lasts: true });
   const steps: CrashStep[] = [];
-  for (const [kind, index] of runs) {
-    const outcome = await stageOnWorkers(prepared.job, (staging) =>
-      failCall(staging, prepared.judge, kind, index, show),
-    );
+  for (const run of runs) {
+    let provider: FaultyProvider | undefined;
+    const outcome = await stageOnWorkers(prepared.job, (staging) => {
+      provider = new FaultyProvider(prepared.job, run);
+      return failCall(staging, prepared.judge, provider, show);
+    });
+    if (provider!.wasRetriedInAttempt && !run.lasts) runs.push({ ...run, lasts: true });
     if ("obstacle" in outcome) return outcome;
     steps.push(...outcome);
     if (steps.some(isCrashFailure)) break;
@@ -182,38 +186,49 @@ export async function failEachCall(
   return steps;
 }
 
-/** Gives one call of a job a fault. A refusal also hits further calls to that endpoint, until the job's attempt has ended. */
+interface CallFault {
+  fault: ProviderFault;
+  /** How many calls are carried out before the one that gets the fault. */
+  index: number;
+  /** Whether further calls to that endpoint are refused, until the job's attempt has ended. */
+  lasts: boolean;
+}
+
+/** Gives one call of a job a fault. */
 class FaultyProvider {
+  readonly planned: CallFault;
+  wasRetriedInAttempt = false;
   hit: OutsideEffect | undefined;
   hasAttemptEnded = false;
   /** The calls that were carried out, and when the last fault hit. */
   acceptedCalls = 0;
   lastFaultMs = 0;
   private readonly job: TimedJob;
-  private readonly fault: ProviderFault;
-  private readonly index: number;
   private refusals = 0;
   private isHealed = false;
   private start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
 
-  constructor(job: TimedJob, fault: ProviderFault, index: number) {
+  constructor(job: TimedJob, planned: CallFault) {
     this.job = job;
-    this.fault = fault;
-    this.index = index;
+    this.planned = planned;
   }
 
   async answer(call: OutsideEffect): Promise<ProviderFault | undefined> {
-    const isFirst = !this.hit && this.acceptedCalls === this.index;
+    const { index, lasts, fault: first } = this.planned;
+    const isFirst = !this.hit && this.acceptedCalls === index;
     if (isFirst) this.hit = call;
-    const isFaulty = isFirst || (this.hit !== undefined && isSameRoute(this.hit.identity, call.identity));
-    const fault = (this.fault === "lost reply" ? isFirst : isFaulty && (await this.refuses())) ? this.fault : undefined;
+    const isSame = isFirst || (this.hit !== undefined && isSameRoute(this.hit.identity, call.identity));
+    const isRetry = isSame && (await this.isInAttempt()) && !isFirst;
+    this.wasRetriedInAttempt ||= isRetry;
+    const refusal = first === "lost reply" ? "error" : first;
+    const fault = isFirst ? first : isRetry && lasts ? refusal : undefined;
     if (fault) this.lastFaultMs = performance.now();
     if (!fault || fault === "lost reply") this.acceptedCalls += 1;
     return fault;
   }
 
   /** Any queue stores the end of an attempt, so changed data is taken for it. A job that stores its own tries thus gets a shorter outage. */
-  private async refuses(): Promise<boolean> {
+  private async isInAttempt(): Promise<boolean> {
     const { testbed, recording } = this.job;
     if (this.isHealed) return false;
     if (!this.start) {
@@ -235,13 +250,12 @@ class FaultyProvider {
 async function failCall(
   staging: Staging,
   judge: RecoveryChecker,
-  fault: ProviderFault,
-  index: number,
+  provider: FaultyProvider,
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
   const { job } = staging;
   const { testbed, recording } = job;
-  const provider = new FaultyProvider(job, fault, index);
+  const { fault, lasts } = provider.planned;
   testbed.onCall = (call) => provider.answer(call);
   await runUntilFault(staging, () => provider.lastFaultMs > 0);
   const { hit } = provider;
@@ -257,7 +271,7 @@ async function failCall(
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
   const tester = new CrashPointTester(job, judge.forEffectsOf(recording), () => (fault === "lost reply" ? [hit] : []));
-  const steps = await judgeOutcome(staging, tester, hit.identity, show, provider.hasAttemptEnded);
+  const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
   return fault === "lost reply" || "obstacle" in steps ? steps : steps.map((step) => ({ ...step, refusal }));
 }
