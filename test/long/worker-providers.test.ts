@@ -42,6 +42,20 @@ test.each([
   expect([exitCode, rows], text).toEqual([0, [row]]);
 });
 
+test.each([
+  [false, 1, "failed: repeated"],
+  [true, 0, "passed: once"],
+])("a lost reply outlasts the job's own retry (same key in each attempt: %s)", async (isFixed, code, row) => {
+  const guarantee = ["--guarantee", "exactly-once"];
+  const { exitCode, rows, text } = await runOrders("attemptKey", "provider-reply-lost", isFixed, ...guarantee);
+  expect([exitCode, rows], text).toEqual([code, [row]]);
+});
+
+test("a finding about two jobs also fails a run that --bail ends", async () => {
+  const { exitCode, rows, text } = await runOrders("key", "redeliver,second-job", false, "--bail");
+  expect([exitCode, rows.at(-1)], text).toEqual([1, "failed: taken for a repeat"]);
+});
+
 test("a retry that sends other content fails", async () => {
   const { rows, text } = await runOrders("digest", "provider-error", false);
   expect(rows, text).toEqual(["failed: wrong content"]);

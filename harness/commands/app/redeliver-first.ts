@@ -1,6 +1,6 @@
 // Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results subfolder.
 
-import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
+import { IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { REDELIVER_FAULT } from "../../jobs/plan-situations.ts";
 import type { JobSummary } from "../../jobs/stepped/source/source.ts";
@@ -40,5 +40,12 @@ export async function runRedeliveryTest(
   if (!redelivers || properties.some(({ name }) => name === IDEMPOTENT)) return { ...first, redelivery: result };
   const other = properties.find(({ state }) => state !== "held");
   const message = other && other.state !== "held" ? other.message : result.statusReason;
-  return { ...first, redelivery: { ...result, properties: [{ name: IDEMPOTENT, state: "not tested", message }] } };
+  // With `--bail`, a finding about two jobs ends the search before it redelivers one.
+  const ofJobPair = properties.filter(({ name, state }) => jobPair && name === SERIALIZABLE && state === "violated");
+  const untested = {
+    name: IDEMPOTENT,
+    state: "not tested",
+    message: ofJobPair[0] ? "--bail ended the run." : message,
+  } as const;
+  return { ...first, redelivery: { ...result, properties: [...ofJobPair, untested] } };
 }

@@ -14,6 +14,8 @@ export interface JobPairOutcome {
   harm?: string;
   /** Why a second job proves nothing. */
   obstacle?: string;
+  /** True if the worker took no second job while its first was paused. The pause also holds up other commands on that connection. */
+  takesOneJobAtATime?: boolean;
 }
 
 const SECOND_JOB_WITHOUT_EFFECT = "job 2 does nothing, so add the data that it needs";
@@ -28,7 +30,6 @@ function doesWork(first: ActionProfile, second: ActionProfile | undefined): bool
 export class JobPairTester {
   private readonly outcome: JobPairOutcome;
   private hasFailed = false;
-  private takesOneJobAtATime = false;
 
   constructor(outcome: JobPairOutcome) {
     this.outcome = outcome;
@@ -79,12 +80,13 @@ export class JobPairTester {
 
   /** After one finding, the remaining pauses would only show it again. */
   isRedundant({ trial }: SearchTask): boolean {
-    return this.hasFailed || (trial.mode === "jobs-in-one-worker" && this.takesOneJobAtATime);
+    return this.hasFailed || (trial.mode === "jobs-in-one-worker" && this.outcome.takesOneJobAtATime === true);
   }
 
   noteOutcome({ trial }: SearchTask, { run }: JudgedRun): void {
     if (run.struck.length === 0) return;
-    if (trial.mode === "jobs-in-one-worker") this.takesOneJobAtATime = run.outcome?.overlap?.isSecondTaken === false;
+    if (trial.mode === "jobs-in-one-worker")
+      this.outcome.takesOneJobAtATime = run.outcome?.overlap?.isSecondTaken === false;
     else if (trial.mode === "overlapping-jobs") this.outcome.steps += 1;
   }
 
