@@ -166,6 +166,7 @@ test("a worker may repeat reads, token requests, PUTs and calls to ignored hosts
     ...ignore,
   );
   expect(rows, text).toEqual([ONCE, ONCE, ONCE]);
+  expect(text).not.toContain("matches no table");
   expect(result.worker.job.calls).toEqual(["PUT files.example/*"]);
   expect(result.worker.job.uncountedCalls).toHaveLength(3);
 });

@@ -121,6 +121,7 @@ function isIgnoreEntryUsed(entry: string, { idle, outline, seenNames }: Profiler
   ];
   return (
     Object.hasOwn(tables, entry) ||
+    (outline.ignoredCalls ?? []).includes(entry) ||
     outline.hosts.some((host) => host === entry || host.startsWith(`${entry}:`)) ||
     fields.some((field) => `${entry}.`.startsWith(`${field}.`))
   );

@@ -75,6 +75,8 @@ export class Stubs {
   isRecordingTests = false;
   /** If set, receives each effect before its reply. The listener then keeps track of keys, which lets it do so across restored snapshots, and may reject the call. */
   onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | Response | undefined>) | undefined;
+  /** The entries of the scenario's `ignore` that have matched a host or a route. */
+  readonly usedIgnoreEntries = new Set<string>();
   private readonly ignored: readonly string[];
   /** Whether hosts without a stub of their own get the default one. */
   readonly hasDefaults: boolean;
@@ -232,7 +234,9 @@ export class Stubs {
 
   /** Whether the scenario's `ignore` lists this host or route. */
   isIgnored(name: string): boolean {
-    return this.ignored.includes(name);
+    if (!this.ignored.includes(name)) return false;
+    this.usedIgnoreEntries.add(name);
+    return true;
   }
 
   isEffect(call: ReceivedCall): boolean {

@@ -71,6 +71,8 @@ export interface ScenarioOutline {
   idempotent: readonly string[];
   ignore: readonly string[];
   hosts: string[];
+  /** The entries of `ignore` that matched a call to a default stub. */
+  ignoredCalls?: string[];
   /** If true, only race the scenario's two requests against each other. Racing each against a copy of itself is covered by other scenarios. */
   isPairOnly?: boolean | undefined;
   /** Whether this scenario can reuse a service instance that was started for another one. That requires a setup without requests, and no stubs. */

@@ -246,7 +246,7 @@ export class JobSource implements ActionSource {
 
   /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
   private async describeOutline(
-    { data, processes, options }: Deployment,
+    { data, processes, options, player }: Deployment,
     facts: DequeuedJob,
     { tables, keys }: WrittenData,
   ): Promise<ScenarioOutline> {
@@ -260,6 +260,7 @@ export class JobSource implements ActionSource {
       idempotent: [],
       ignore: [...(this.additions.ignore ?? []), ...queueFields],
       hosts: this.hosts,
+      ignoredCalls: [...player.stubs.usedIgnoreEntries],
       comparedKeys: [...new Set(keys.map(toKeyId))],
       isJob: true,
     };
