@@ -5,8 +5,8 @@ import { runWorkerTest } from "../support/run-worker-test.ts";
 vi.setConfig({ testTimeout: 900_000 });
 
 describe.each([
-  ["marker", "worker-kill", "Mark the job as done after its call"],
-  ["marker", "provider-error", "Mark the job as done after its call"],
+  ["marker", "worker-kill", "mark the job as done after its call"],
+  ["marker", "provider-error", "mark the job as done after its call"],
   ["postpone", "worker-kill", "job.moveToDelayed"],
   ["release", "provider-error", "Release the job's lock"],
   ["attempts", "provider-error", "`attempts` and `backoff`"],

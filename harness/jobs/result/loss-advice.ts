@@ -5,7 +5,7 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { FailedStep } from "./crash-steps.ts";
 
 const MARK_AFTERWARDS =
-  "Mark the job as done after its call, not before, and do not finish a job whose lock is busy. See holdfast/examples/bullmq-handler.";
+  "The retry stopped at an earlier write. If that is a lock, postpone the job instead of finishing it. Otherwise, mark the job as done after its call, not before. See holdfast/examples/bullmq-handler.";
 const POSTPONE =
   "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
 const RELEASE_ON_FAILURE = "Release the job's lock or claim when its call fails, so that a retry can take it.";
