@@ -50,7 +50,7 @@ export function formatScan({ root, sourceFiles, groups }: Scan, cwd: string, sho
     const details = [formatCommand(suggestion, cwd), status, ...notes].flatMap((text) => text.split("\n"));
     return [`${title}, in ${relative(root, file.path)}`, ...details.map((line) => `  ${line}`)].join("\n");
   });
-  const preparations = [...new Set(shown.map(({ owner }) => owner))].flatMap((owner) => listPreparations(owner, root));
+  const preparations = new Set(shown.flatMap(({ owner }) => listPreparations(owner, root)));
   const more = hidden > 0 ? [`harness scan --all lists ${hidden} more.`] : [];
   return `${[...blocks, ...more, ...preparations].join("\n\n").replace(/(?!\n)\p{Cc}/gu, "?")}\n`;
 }
