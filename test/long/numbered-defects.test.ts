@@ -76,7 +76,7 @@ test("a duplicate-job finding no longer fails the run once it is accepted by num
   const options = ["--guarantee", "at-most-once", "--only-faults", "worker-kill", "--schedules", "25"];
   const { harness, search } = testWorker(options);
   const first = await search("1");
-  expect(first.stdout).toMatch(/^1\) Job \d+ was done twice.*Fix: +Claim the work/ms);
+  expect(first.stdout).toMatch(/^1\) A job runs twice if its worker crashes.*Fix: +Claim the work/ms);
   await harness(...listCommands(first, "Accept")[0]);
   for (const run of [await search("2"), await testWorker(options, "claim").search("1")])
     expect(run.exitCode, run.stdout).toBe(0);

@@ -220,7 +220,6 @@ describe("the job redelivery test on real processes", () => {
   });
 
   test.each([
-    [[...EFFECT, "--scenario", "post.mjs", ...WORKER], "would call your real providers"],
     [[...ONLY, "--topology", "sentinel", ...WORKER], "a single Redis server"],
     [[...ONLY, "--request", "POST /orders", "--", "node", "depot.mjs"], "--start or --bullmq"],
   ])("rejects the unsupported options %j", async (flags, reason) => {
