@@ -26,7 +26,7 @@ export function modesSection(): string {
     "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
       "`--dry-run` prints the selected mode. Each mode has its own defaults:",
     table(["mode", "selected by", "`--workers`", "`--jobs`", "`--network`"], overview),
-    `With only the \`redeliver\` fault, the defaults are ${code(`--workers ${workers} --network ${network}`)}.`,
+    `For the worker test, and with only the \`redeliver\` fault, the defaults are ${code(`--workers ${workers} --network ${network}`)}.`,
     ...APP_RUN_MODES.map(describeMode),
   ].join("\n\n");
 }

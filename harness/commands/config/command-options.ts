@@ -127,7 +127,8 @@ export const exploreOptions = {
     group: "Search",
     type: integerParser({ max: 100_000_000 }),
     whenAbsent: "as many as fit into --time",
-    summary: "Number of schedules. With the same seed, the findings are the same on any machine",
+    summary:
+      "Number of schedules. With the same seed, the findings are the same on any machine. For a lock, a fixed set always runs",
   }),
   cores: option({
     alias: "threads",
