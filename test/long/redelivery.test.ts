@@ -208,7 +208,8 @@ describe("the job redelivery test on real processes", () => {
   test("runs before the other faults, and fails a non-idempotent BullMQ worker", async () => {
     const flags = [...EFFECT, "--bail", "--bullmq", "parcels", "--", "node", "depot.mjs"];
     const { kind, exitCode, said, redelivery, leftOut } = await run("QUEUE=bullmq STYLE=print-a-line", flags);
-    expect([kind, exitCode, leftOut.at(-1)], said).toEqual(["app", 1, "all trials (--bail)"]);
+    expect([kind, exitCode, leftOut], said).toEqual(["app", 1, expect.arrayContaining(["all trials (--bail)"])]);
+    expect(said).not.toContain('"exactly once","state":"held"');
     expect(redelivery.counterexample.message).toContain("its effect once too often");
   });
 

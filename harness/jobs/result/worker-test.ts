@@ -222,7 +222,7 @@ function listProperties(
   const faults = Object.fromEntries(counted.map(({ situation, state }) => [situation, state !== "not tested"]));
   // The coverage is a property of its own, so that accepting a finding cannot turn an untested fault into a pass.
   const coverage = decidePassedOrUntested(
-    { name: findings.length > 0 ? "each fault" : name },
+    { name: findings.length > 0 || counted.some(({ state }) => state === "failed") ? "each fault" : name },
     { claim: "app: worker", evidence: { faults } },
     () => open && explainUntested(plan, seen, open),
   );
