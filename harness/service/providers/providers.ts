@@ -187,7 +187,7 @@ export const PROVIDERS: readonly Provider[] = [
   { ...AWS, name: "SQS", hosts: /^sqs\.[\w-]+\.amazonaws\.com$/, keys: [makeFifoRule("queue")], reply: replyAsSqs },
   { ...AWS, name: "SNS", hosts: /^sns\.[\w-]+\.amazonaws\.com$/, keys: [makeFifoRule("topic")] },
   {
-    // The `@aws-sdk/client-s3` package: `PutObjectCommand`. The query is left out, because a signature in it varies.
+    // The `@aws-sdk/client-s3` package: `PutObjectCommand`. The query is omitted, because a signature in it varies.
     name: "S3",
     hosts: /(^|\.)s3([.-][\w.-]+)?\.amazonaws\.com$/,
     keys: [

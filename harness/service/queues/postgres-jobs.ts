@@ -67,7 +67,7 @@ export const readPgBossJobs: JobReader = (data) =>
     const { id, name, startafter, startedon, expireseconds, expirein, output } = job;
     const state = PG_BOSS_STATES[job.state];
     const hasFailed = job.state === "retry" || state === "failed" || job.retrycount > 0;
-    // A thrown value that is no Error is stored as `value`. A job that succeeds overwrites the output.
+    // A thrown value other than an Error is stored as `value`. A job that succeeds overwrites the output.
     const { message, value } = Object(state === "completed" ? undefined : output);
     const reason =
       message ?? value?.message ?? value ?? (job.state === "expired" ? "the job expired" : "unknown error");
