@@ -273,7 +273,7 @@ function listFindings(
   return [...ofFirstRun, ...ofJob, ...ofChecks];
 }
 
-const ONE_JOB_AT_A_TIME = "two jobs in one process (the worker took no second job while its first was paused)";
+const ONE_JOB_AT_A_TIME = "two jobs in one process (the worker took only one at a time)";
 const UNSEEN_HARM = "Lost and repeated jobs were not counted, because the run saw no effect that names a job.";
 
 function explainVerdict(
@@ -355,7 +355,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         ),
         ...seen.leftOut,
         ...(redelivery?.leftOut ?? []),
-        ...(seen.jobPair?.takesOneJobAtATime ? [ONE_JOB_AT_A_TIME] : []),
+        ...(seen.jobPair?.hasSharedWorker === false ? [ONE_JOB_AT_A_TIME] : []),
       ]),
     ],
     warnings: [...(redelivery?.warnings ?? []), ...timed.warnings],

@@ -40,8 +40,8 @@ export function explainJobPair(profiler: Profiler, { schedule, run }: JudgedRun)
     };
   if (mode === "jobs-in-one-worker")
     return {
-      cause: "The same order does no harm in two processes, so the jobs share memory or a connection.",
-      fix: "Keep a job's state in local variables, and give each transaction its own connection.",
+      cause: "No order that was tried in two processes did this harm.",
+      fix: "If the jobs share a variable, make it local. If they share a connection, give each transaction its own.",
     };
   return {
     cause: "The second job ran between two steps of the first, and both use the same data.",

@@ -14,9 +14,12 @@ export interface JobPairOutcome {
   harm?: string;
   /** Why a second job proves nothing. */
   obstacle?: string;
-  /** True if the worker took no second job while its first was paused. The pause also holds up other commands on that connection. */
-  takesOneJobAtATime?: boolean;
+  /** Whether one worker was seen with both jobs. Undefined if none was offered both. */
+  hasSharedWorker?: boolean;
 }
+
+const pausesRedis = ({ profiler, trial, faults }: SearchTask): boolean =>
+  profiler.profiles.get(trial.actions[0]!)!.steps.some(({ at, words }) => words && at === faults[0]?.at);
 
 const SECOND_JOB_WITHOUT_EFFECT = "job 2 does nothing, so add the data that it needs";
 
@@ -30,6 +33,8 @@ function doesWork(first: ActionProfile, second: ActionProfile | undefined): bool
 export class JobPairTester {
   private readonly outcome: JobPairOutcome;
   private hasFailed = false;
+  /** The pauses that keep a worker from taking a second job. Those at a Redis command may only block the connection that its queue shares. */
+  private blockingPauses: "none" | "at Redis" | "all" = "none";
 
   constructor(outcome: JobPairOutcome) {
     this.outcome = outcome;
@@ -74,20 +79,33 @@ export class JobPairTester {
       ...pauseAt("overlapping-jobs", ofJob.length > 0 ? ofJob : steps),
       ...pauseAt("overlapping-jobs", steps.filter(canPauseBeforeCommit), true),
       ...pauseAt("overlapping-jobs", beforeJob),
-      ...pauseAt("jobs-in-one-worker", steps),
+      ...pauseAt(
+        "jobs-in-one-worker",
+        steps.filter(({ words }) => !words),
+      ),
+      makeTask(profiler, "faults", "jobs-in-one-worker", actions),
+      ...pauseAt(
+        "jobs-in-one-worker",
+        steps.filter(({ words }) => words),
+      ),
     ];
   }
 
   /** After one finding, the remaining pauses would only show it again. */
-  isRedundant({ trial }: SearchTask): boolean {
-    return this.hasFailed || (trial.mode === "jobs-in-one-worker" && this.outcome.takesOneJobAtATime === true);
+  isRedundant(task: SearchTask): boolean {
+    const isBlocked = this.blockingPauses === "all" || (this.blockingPauses === "at Redis" && pausesRedis(task));
+    return this.hasFailed || (task.trial.mode === "jobs-in-one-worker" && isBlocked);
   }
 
-  noteOutcome({ trial }: SearchTask, { run }: JudgedRun): void {
-    if (run.struck.length === 0) return;
-    if (trial.mode === "jobs-in-one-worker")
-      this.outcome.takesOneJobAtATime = run.outcome?.overlap?.isSecondTaken === false;
-    else if (trial.mode === "overlapping-jobs") this.outcome.steps += 1;
+  noteOutcome(task: SearchTask, { run }: JudgedRun): void {
+    const { mode } = task.trial;
+    const { isSecondQueued, isSecondTaken = false } = run.outcome?.overlap ?? {};
+    const wasPaused = run.struck.length > 0;
+    if (mode === "overlapping-jobs" && wasPaused) this.outcome.steps += 1;
+    if (mode !== "jobs-in-one-worker" || (task.faults.length > 0 && !wasPaused)) return;
+    this.outcome.hasSharedWorker ||= isSecondTaken;
+    if (wasPaused && isSecondQueued && !isSecondTaken && (pausesRedis(task) || !this.outcome.hasSharedWorker))
+      this.blockingPauses = pausesRedis(task) ? "at Redis" : "all";
   }
 
   noteFinding({ trial: { mode } }: SearchTask, { ruling }: JudgedRun): void {

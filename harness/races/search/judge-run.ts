@@ -136,7 +136,7 @@ function listQueuedOrders(profiler: Profiler, { trial, faults }: Schedule, outco
   const { commands, steps } = profiler.profiles.get(trial.actions[0]!)!;
   const pausedAt = commands.findIndex(({ at }) => isDeepStrictEqual(at, faults[0]?.at));
   const hasCalled = commands
-    .slice(0, pausedAt)
+    .slice(0, Math.max(0, pausedAt))
     .some((one) => steps.includes(one) && one.isWrite && !one.sql && !one.words);
   if (!commands.some(({ at }) => at.process === PRODUCER) || (hasCalled && !outcome.overlap?.isSecondQueued)) return [];
   return [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode: "queued-together", actions }));

@@ -203,12 +203,14 @@ export class JobDeliveryController implements JobDelivery {
       if (await processes.isIdle()) idleForMs += POLL_INTERVAL_MS;
   }
 
-  /** Waits until a job is paused, or has sent its last own command. @param sentBefore the number of commands before that job */
+  /** Whether a job has sent its last own command. @param sentBefore the number of commands before that job */
+  hasSentLastStep(sentBefore: number): boolean {
+    return this.parts.traffic.log.commands.slice(sentBefore).some(({ kind }) => kind === this.recordedJob!.lastStep);
+  }
+
+  /** Waits until a job is paused, or has sent its last own command. */
   async awaitLastStep(sentBefore: number): Promise<void> {
-    const { commands, pauses } = this.parts.traffic.log;
-    await this.awaitStep(
-      () => pauses.length > 0 || commands.slice(sentBefore).some(({ kind }) => kind === this.recordedJob!.lastStep),
-    );
+    await this.awaitStep(() => this.parts.traffic.log.pauses.length > 0 || this.hasSentLastStep(sentBefore));
   }
 
   async discover(start: () => Promise<Answer>): ReturnType<JobDelivery["discover"]> {

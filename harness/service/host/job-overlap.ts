@@ -28,16 +28,17 @@ export class JobOverlapper {
 
   /**
    * In the mode `queued-together`, the first job is held before it has done anything. That run is sequential, with both producers ahead
-   * of both jobs.
+   * of both jobs. `jobs-in-one-worker` without a pause begins in the same way, but one worker then gets both jobs, as from a backlog.
    */
   async play(first: TimedAction, second: TimedAction, mode: Mode): Promise<{ answers: Answer[]; overlap: JobOverlap }> {
     const { testbed, deliveries } = this;
     const { traffic, processes } = this.parts;
     const job = first.job!;
     const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
+    const waitsForSecond = mode === "queued-together" || (mode === "jobs-in-one-worker" && traffic.faults.length === 0);
     let answers: Answer[] = [];
     await testbed.withFaults(async () => {
-      const adding = await this.startFirst(first, mode);
+      const adding = await this.startFirst(first, waitsForSecond);
       const pause = traffic.log.pauses.shift();
       traffic.endFaults();
       // This test is about the order of commands, so the paused job's locks must not expire.
@@ -51,12 +52,14 @@ export class JobOverlapper {
         const offerMs = OFFER_MS[worker] * measureSlowdown() + 3 * job.waitedMs;
         const sentBefore = traffic.log.commands.length;
         // In a single process, the second job needs its own column in the report's timeline.
-        if (worker === "first" || processes.workers.length === 1) traffic.lane = `${processes.workers[0]!.name}, job 2`;
+        if (!waitsForSecond && (worker === "first" || processes.workers.length === 1))
+          traffic.lane = `${processes.workers[0]!.name}, job 2`;
         overlap.isSecondQueued = added.names.some((name) => job.sources.includes(name));
-        overlap.isSecondTaken =
+        const isTaken =
           overlap.isSecondQueued && (await deliveries.offer(added, worker, offerMs, { label: "job 2" })).length > 0;
+        overlap.isSecondTaken = isTaken && (pause !== undefined || !deliveries.hasSentLastStep(0));
         if (mode === "overlapping-jobs") await deliveries.freeWorkers();
-        if (overlap.isSecondTaken) await this.awaitSecond(second, sentBefore);
+        if (isTaken) await this.awaitSecond(second, sentBefore);
         traffic.lane = undefined;
       }
       const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
@@ -72,8 +75,8 @@ export class JobOverlapper {
     return { answers, overlap };
   }
 
-  /** Runs the first producer and its job up to the planned pause. */
-  private async startFirst(first: TimedAction, mode: Mode): Promise<{ answer: Promise<Answer> }> {
+  /** Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and not begun */
+  private async startFirst(first: TimedAction, staysHeld: boolean): Promise<{ answer: Promise<Answer> }> {
     const { testbed, deliveries } = this;
     const { pauses } = this.parts.traffic.log;
     const paused = testbed.nextPause();
@@ -82,8 +85,8 @@ export class JobOverlapper {
     const answer = first.start();
     await Promise.race([answer, paused]);
     if (pauses.length > 0) return { answer };
-    const isTaken = await deliveries.offerKnown(await readAdded(), first.job!, "first", mode === "queued-together");
-    if (!isTaken || mode === "queued-together") return { answer };
+    const isTaken = await deliveries.offerKnown(await readAdded(), first.job!, "first", staysHeld);
+    if (!isTaken || staysHeld) return { answer };
     await deliveries.freeWorkers();
     await deliveries.awaitLastStep(0);
     await Promise.race([paused, testbed.waitForBackgroundWork(first.backgroundMs)]);
