@@ -114,7 +114,8 @@ async function injectFaults(
   seen.leftOut.unshift(...describeDelayedJobs(prepared.job.recording));
   if (effects.length > MAX_FAULTED_CALLS && seen.job?.calls.length)
     seen.leftOut.push(`provider faults after the job's first ${MAX_FAULTED_CALLS} calls`);
-  for (const fault of faults) {
+  // SIGTERM comes last, because it ends the workers that the other situations share.
+  for (const fault of faults.toSorted((a, b) => Number(a === "worker-terminate") - Number(b === "worker-terminate"))) {
     const { needsStubs, when } = getSituation(fault);
     if ((needsStubs && seen.job!.calls.length === 0) || !continues()) continue;
     show(when);

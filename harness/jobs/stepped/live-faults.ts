@@ -1,5 +1,6 @@
 // Stages the faults that a worker lives to react to: SIGTERM, a provider that refuses, and a lost reply. The worker gets time for its
 // own retries. If the job has not ended by then, the crash test's recovery decides whether it ever returns.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { keyPattern } from "../../redis/commands.ts";
 import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
@@ -15,6 +16,7 @@ import type { CrashState } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { PreparedJob, ShowActivity } from "./search.ts";
 import { listChangedData, type Snapshot } from "./snapshot.ts";
+import { type Staging, stageOnWorkers } from "./staging.ts";
 import { listWriteKinds } from "./stepper.ts";
 import { isSameRoute } from "./testbed.ts";
 
@@ -43,38 +45,9 @@ function hasEnded(job: TimedJob, now: Snapshot): boolean {
   return !hasNewOpenKey(job, now) && (!last || hasResent(sent, last));
 }
 
-/** One run of the job with a fault. */
-interface Staging {
-  job: TimedJob;
-  /** Whether the workers have done the job before, and may remember it. */
-  isReused: boolean;
-}
-
 const NEEDS_NEW_WORKERS: Obstacle = { obstacle: "its workers had done the job before" };
 
-/**
- * Stages a fault on the running workers, which saves their start. Only a pass is taken from them: a worker that remembers the job skips or
- * changes an effect, so anything else is staged again on new workers.
- */
-async function stageOnWorkers(
-  job: TimedJob,
-  stage: (staging: Staging) => Promise<CrashStep[] | Obstacle>,
-  isPaused = false,
-): Promise<CrashStep[] | Obstacle> {
-  const {
-    testbed,
-    recording: { queued },
-  } = job;
-  // A line that such a worker prints could not be taken back.
-  if (testbed.isAtRest && !job.needsNewWorkers && !testbed.deployment.options.plan.never?.length) {
-    await testbed.reuseWorkers(queued, isPaused);
-    const outcome = await stage({ job, isReused: true });
-    if (Array.isArray(outcome) && !outcome.some(isCrashFailure)) return outcome;
-    job.needsNewWorkers = true;
-  }
-  await testbed.restartAt(queued.timeMs, { snapshot: queued, isPaused });
-  return await stage({ job, isReused: false });
-}
+const isPass = (outcome: CrashStep[] | Obstacle): boolean => Array.isArray(outcome) && !outcome.some(isCrashFailure);
 
 /** Lets the workers run until the fault has hit. A reused worker may complete the job without reaching it. */
 async function runUntilFault({ job, isReused }: Staging, hasHit: () => boolean): Promise<void> {
@@ -108,7 +81,10 @@ async function judgeOutcome(
 
 /** Sends SIGTERM while the job awaits the reply to its first call or, if it makes none, after its first write. */
 export const terminateDuringJob = ({ job, judge }: PreparedJob, show: ShowActivity): Promise<CrashStep[] | Obstacle> =>
-  stageOnWorkers(job, (staging) => stageTermination(staging, judge, show), job.testbed.hasOnlyData);
+  stageOnWorkers(job, (staging) => stageTermination(staging, judge, show), {
+    isConclusive: isPass,
+    isPaused: job.testbed.hasOnlyData,
+  });
 
 async function stageTermination(
   staging: Staging,
@@ -174,10 +150,14 @@ export async function failEachCall(
   const steps: CrashStep[] = [];
   for (const run of runs) {
     let provider: FaultyProvider | undefined;
-    const outcome = await stageOnWorkers(prepared.job, (staging) => {
-      provider = new FaultyProvider(prepared.job, run);
-      return failCall(staging, prepared.judge, provider, show);
-    });
+    const outcome = await stageOnWorkers(
+      prepared.job,
+      (staging) => {
+        provider = new FaultyProvider(prepared.job, run);
+        return failCall(staging, prepared.judge, provider, show);
+      },
+      { isConclusive: isPass },
+    );
     if (provider!.wasRetriedInAttempt && !run.lasts) runs.push({ ...run, lasts: true });
     if ("obstacle" in outcome) return outcome;
     steps.push(...outcome);

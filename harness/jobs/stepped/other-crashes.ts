@@ -1,14 +1,17 @@
 // Stages the two crashes that one job's snapshots cannot show: only the job's child process dies, and a worker dies with several jobs.
+
 import { ranOnProcessorMs } from "../../core/process-state.ts";
 import { signalProcess } from "../../core/supervisor/process-identity.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { CRASH_IDS } from "../../service/plan.ts";
 import { diffFields, listRemoved, NO_CHANGE } from "./fields.ts";
 import { listJobChildren } from "./job-children.ts";
+import { usesKnownQueue } from "./job-state.ts";
 import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import { type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { addJob } from "./source/producer.ts";
+import { stageOnWorkers } from "./staging.ts";
 import { createCommandStepper } from "./stepper.ts";
 import { listCrashLeftovers } from "./stored-job.ts";
 
@@ -19,6 +22,8 @@ export interface Obstacle {
 
 /** The states that a crash left, with the run that they are compared with. */
 type StagedCrash = { recording: JobRecording; states: CrashState[] } | Obstacle;
+
+const ONE_JOB_AT_A_TIME: Obstacle = { obstacle: "the worker was not seen to hold more than one" };
 
 /** How long a parent gets to notice that its child has died. Celery alone waits 10 s for a lost worker's result. */
 const PARENT_REACTION_MS = 30_000;
@@ -123,8 +128,17 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   if (testbed.hasOnlyData) return { obstacle: "the job makes no outside call" };
   if (!claim || !dequeue) return { obstacle: "no step reserves the job for redelivery" };
   testbed.watchForMixedOutput();
-  // The producer runs on the real clock.
-  await testbed.restartAt(Date.now(), { snapshot: recording.queued, isPaused: true });
+  return await stageOnWorkers(job, () => runSeveralJobs(job, claim, dequeue), {
+    isConclusive: (staged) => staged === ONE_JOB_AT_A_TIME || !("obstacle" in staged),
+    isPaused: true,
+    // The producer runs on the real clock.
+    timeMs: Date.now(),
+  });
+}
+
+async function runSeveralJobs(job: TimedJob, claim: CrashState, dequeue: CrashState): Promise<StagedCrash> {
+  const { testbed, recording } = job;
+  const { deployment } = testbed;
   await Promise.all(CRASH_IDS.batch.map((id) => addJob(deployment, id)));
   const queued = await testbed.takeSnapshot();
   const effectsPerJob = recording.finished.effects.length;
@@ -133,7 +147,7 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   /** Compares how many values have left the queue with how many one dequeue removes. */
   async function countTaken(now: Snapshot): Promise<number> {
     const changes = diffFields(queued, now);
-    const ratios = [...diffFields(recording.queued, dequeue!.snapshot)].map(([name, { change }]) => {
+    const ratios = [...diffFields(recording.queued, dequeue.snapshot)].map(([name, { change }]) => {
       const perJob = listRemoved(change).length;
       return perJob && Math.floor(listRemoved(changes.get(name)?.change ?? NO_CHANGE).length / perJob);
     });
@@ -151,7 +165,9 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
     if (taken > held) [held, states[0]] = [taken, { ...step, command: `taking ${taken} jobs` }];
     if (effects.length === effectsPerJob) states[1] = { ...step, command: `finishing 1 of ${held} jobs` };
   }
-  if (held < 2) return { obstacle: "the worker was not seen to hold more than one" };
+  // A known queue's workers can serve the next situation if they finish these jobs, which saves time unless the jobs are slow.
+  const isWorthFinishing = usesKnownQueue(recording) && CRASH_IDS.batch.length * recording.longestIdleMs < job.jobMs;
+  if (held < 2 && !isWorthFinishing) return ONE_JOB_AT_A_TIME;
   deployment.traffic.gate.open();
   const batch = {
     ...job,
@@ -161,6 +177,7 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   await runWorkers(batch, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone });
   // Until the acknowledgements, finished jobs look like those that a crashed worker held.
   const { snapshot: finished } = await runWorkers(batch);
+  if (held < 2) return ONE_JOB_AT_A_TIME;
   if (finished.effects.length !== allEffects) return { obstacle: "the jobs did not each have their own effect" };
   return { recording: { ...batch.recording, queued, finished }, states };
 }

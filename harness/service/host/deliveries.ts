@@ -330,9 +330,11 @@ export class JobDeliveryController implements JobDelivery {
   /** Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying would seem to have skipped the job. */
   private async retriesLock(): Promise<boolean> {
     const { traffic, processes } = this.parts;
-    const refused = this.parts.processes
+    const job = this.recordedJob?.facts;
+    const isOfQueue = (command: ProxiedCommand) => job?.library !== undefined && isQueueCommand(command, job);
+    const refused = processes
       .listWorkerNames("second")
-      .flatMap((name) => traffic.findRefusedLock(name) ?? []);
+      .flatMap((name) => traffic.findRefusedLock(name, isOfQueue) ?? []);
     if (refused.every((command) => this.refusalsWithoutRetry.has(command))) return false;
     const { workCount } = traffic;
     for (let ms = 0; workCount === traffic.workCount && ms < LOCK_RETRY_WAIT_MS; ms += 10) await this.sleep(10);

@@ -178,7 +178,9 @@ export class Deployment {
     const findCaller = (socket: Socket) => findSender(socket) ?? members[0]!;
     await this.outside.start(findCaller);
     await this.effects.start(this.options.plan, members, this.traffic);
-    await this.processes.start((member) => this.prepare(member, variables));
+    const { hasStubs, http, allowedPorts } = this.options.plan;
+    const reachesOnlyRedis = hasStubs && !http && !allowedPorts && !this.surroundings.database;
+    await this.processes.start((member) => this.prepare(member, variables), !reachesOnlyRedis);
     await this.outside.serveKnownPorts(LOOPBACK, findCaller);
     this.traffic.isStarting = false;
     // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may send the same ones to handle a request.

@@ -126,12 +126,15 @@ export class Processes {
     return roles.flatMap((members) => members.slice(...ranges[delivery])).map(({ name }) => name);
   }
 
-  /** Starts the service. Processes of the same role start sequentially, because each may migrate the database. @throws UsageError */
-  async start(prepare: (member: ServiceProcess) => Promise<LaunchOptions>): Promise<void> {
+  /**
+   * Starts the service.
+   * @param mayMigrate whether the processes can reach a database. Those of one role then start sequentially, because each may migrate it
+   * @throws UsageError
+   */
+  async start(prepare: (member: ServiceProcess) => Promise<LaunchOptions>, mayMigrate: boolean): Promise<void> {
     mkdirSync(this.options.outputFolder, { recursive: true });
-    const groups = [...new Set(this.members.map(({ group }) => group))];
-    const startGroup = async (group: string) => {
-      for (const member of this.members.filter((other) => other.group === group)) {
+    const startInOrder = async (members: readonly ServiceProcess[]) => {
+      for (const member of members) {
         this.launch(member, await prepare(member));
         await this.awaitUp(member);
         const times = await Promise.all(this.listPids([member]).map(processorTimeMs));
@@ -141,7 +144,8 @@ export class Processes {
         );
       }
     };
-    await Promise.all(groups.map(startGroup));
+    const sequences = groupBy(this.members, ({ group, name }) => (mayMigrate ? group : name));
+    await Promise.all([...sequences.values()].map(startInOrder));
     this.hasStarted = true;
   }
 

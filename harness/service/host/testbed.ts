@@ -42,6 +42,8 @@ export class RealTimeTestbed implements Testbed {
   movableSessions: MovableSessions | undefined;
   /** The longest time it took to restart the service on another database. A slow restart can explain a timeout in the user's tests. */
   longestSwitchMs = 0;
+  /** How long the service has been seen to stay silent without work. */
+  knownSilenceMs = 0;
   readonly deliveries: JobDeliveryController;
   private readonly parts: TestbedDependencies;
   private checkpoint: Checkpoint | undefined;
@@ -228,6 +230,7 @@ export class RealTimeTestbed implements Testbed {
     const endMs = performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
     await processes.waitUntilIdle();
     await this.awaitPolls(endMs);
+    await this.deliveries.completion.awaitDelayedJobs();
     for (let work = -1; backgroundMs > 0 && work < traffic.workCount && performance.now() < endMs; ) {
       work = traffic.workCount;
       const untilMs = performance.now() + 1.2 * backgroundMs + 5;
@@ -235,6 +238,7 @@ export class RealTimeTestbed implements Testbed {
         await this.sleep(Math.min(JOB_END_POLL_MS, Math.max(1, untilMs - performance.now())));
       await processes.waitUntilIdle();
       await this.awaitPolls(endMs);
+      await this.deliveries.completion.awaitDelayedJobs();
     }
   }
 
@@ -294,6 +298,8 @@ export class RealTimeTestbed implements Testbed {
 
   async observe(subject: "idle" | "background"): Promise<void> {
     await this.parts.processes.waitUntilIdle();
+    // Both halves of the idle observation would show nothing that an earlier, longer silence has not.
+    if (subject === "idle" && this.knownSilenceMs >= 2 * IDLE_OBSERVATION_MS) return;
     await this.sleep(
       subject === "idle"
         ? IDLE_OBSERVATION_MS

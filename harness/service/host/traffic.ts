@@ -190,9 +190,14 @@ export class TrafficProxy {
     );
   }
 
-  /** Returns the process's last command, without its token, if it looks like a failed attempt to acquire a lock. */
-  findRefusedLock(sender: string): string | undefined {
+  /**
+   * Returns the process's last command, without its token, if it looks like a failed attempt to acquire a lock.
+   * @param isNoLock selects commands that are known to do something else
+   */
+  findRefusedLock(sender: string, isNoLock: (command: ProxiedCommand) => boolean): string | undefined {
     const { text = "", reply = "" } = this.lastReplyOf.get(sender) ?? {};
+    const last = this.log.commands.findLast((one) => one.sender === sender && !this.isBackgroundKind(one.kind));
+    if (last && isNoLock(last)) return undefined;
     return LOCK_BUSY_REPLY.test(reply) && /^(SET|EVAL|SELECT|UPDATE|INSERT|GET|EXISTS)/.test(text)
       ? stripLockToken(text)
       : undefined;

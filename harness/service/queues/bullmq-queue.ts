@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -80,6 +81,10 @@ export function openQueue(
   givenUp.catch(() => {});
   let needsSelect = access.databases.some((database) => database > 0);
   return {
+    /** Waits for the first connection. Without this, `add` notices it only at its next retry. */
+    async awaitConnection(): Promise<void> {
+      if (connection.status !== "ready") await once(connection, "ready", { signal }).catch(() => {});
+    },
     async add(data: unknown): Promise<boolean> {
       while (!signal.aborted) {
         try {

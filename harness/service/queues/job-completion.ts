@@ -5,10 +5,9 @@ import { listKeyCopies } from "../../redis/key-copies.ts";
 import type { DequeuedJob } from "../data/outcome.ts";
 import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
-import { hasJobIn } from "./bull-keys.ts";
 import { isQueueCommand } from "./job-commands.ts";
 import type { KnownJob } from "./known-job.ts";
-import { isAboutToRun, isBrieflyDelayed, readKnownJobs } from "./known-jobs.ts";
+import { isAboutToRun, isBrieflyDelayed, isRunning, readKnownJobs } from "./known-jobs.ts";
 import type { QueuedJob } from "./queued-job.ts";
 import { hasRole } from "./queues.ts";
 
@@ -22,6 +21,8 @@ const POLL_INTERVAL_MS = 10;
 
 export class JobCompletionDetector {
   private readonly parts: TestbedDependencies;
+  /** Whether the first job added a follow-up job with a short delay. Undefined until that job has ended. */
+  private hasDelayedFollowUp: boolean | undefined;
 
   constructor(parts: TestbedDependencies) {
     this.parts = parts;
@@ -38,8 +39,8 @@ export class JobCompletionDetector {
     const endMs = traffic.nowMs() + JOB_TIMEOUT_IN_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
     let [idleForMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
     const followsDelays = job.library !== undefined && !this.parts.processes.servesRequests;
-    const listFollowUps = followsDelays ? this.trackFollowUps() : async () => [];
-    let isFollowUpOpen = false;
+    const readFollowUps = this.trackFollowUps();
+    let [isFollowUpOpen, hasSeenFollowUp, polledAtMs] = [false, false, traffic.nowMs()];
     const goesOn = async () =>
       idleForMs < idleMs ||
       isFollowUpOpen ||
@@ -47,24 +48,33 @@ export class JobCompletionDetector {
       (idleForMs < MAX_SILENCE_OF_RUNNING_JOB_MS && (await seemsBusy()));
     while ((await goesOn()) && traffic.nowMs() < endMs) {
       const wasBusy = idleForMs <= MIN_BACKGROUND_TIMER_INTERVAL_MS || (await seemsBusy());
-      const polledAtMs = traffic.nowMs();
       await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
       if (await processes.isIdle()) idleForMs += traffic.nowMs() - polledAtMs;
+      polledAtMs = traffic.nowMs();
       const fresh = commands.slice(seen);
       // A delayed follow-up job also begins after an idle period, but its commands are the job's work.
       if (idleForMs > MIN_BACKGROUND_TIMER_INTERVAL_MS && !isFollowUpOpen)
         this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
       if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
         [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
-      if (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS) {
-        const open = await listFollowUps();
+      if (followsDelays && (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS)) {
+        const { open, isAnyJobRunning } = await readFollowUps();
         isFollowUpOpen = open.length > 0;
-        // On a busy machine, only a part of a delay counts as idle time.
-        longestMs = Math.max(longestMs, ...open.map(({ addedAtMs, dueAtMs }) => dueAtMs - addedAtMs));
+        hasSeenFollowUp ||= isFollowUpOpen;
+        // The queue tells when a delay ends, so the delay is no gap that later waits must sit out.
+        if (isFollowUpOpen && !isAnyJobRunning) idleForMs = 0;
       }
       [seen, effectMs] = [seen + fresh.length, effects.lastMs];
     }
+    this.hasDelayedFollowUp ??= hasSeenFollowUp;
     return longestMs;
+  }
+
+  /** Waits until no follow-up job with a short delay is still waiting for its start. */
+  async awaitDelayedJobs(): Promise<void> {
+    const readFollowUps = this.trackFollowUps();
+    while (this.hasDelayedFollowUp && !(await readFollowUps()).open.every(isRunning))
+      await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
   }
 
   /**
@@ -85,20 +95,22 @@ export class JobCompletionDetector {
     return async () => {
       if (!hasAsked()) return true;
       const keys = await listKeyCopies(this.parts.data.redis);
-      return hasJobIn(["active"], keys) || [...keys.values()].some(({ key }) => hasRole("running", String(key)));
+      if ([...keys.values()].some(({ key }) => hasRole("running", String(key)))) return true;
+      return (await readKnownJobs(this.parts.data, new Map())).some(isRunning);
     };
   }
 
   /** Returns a function that lists the jobs of a known queue that have a short delay, or have been seen with one and have not finished. */
-  private trackFollowUps(): () => Promise<KnownJob[]> {
+  private trackFollowUps(): () => Promise<{ open: KnownJob[]; isAnyJobRunning: boolean }> {
     const delayed = new Set<string>();
     return async () => {
       const jobs = await readKnownJobs(this.parts.data, new Map());
       const identify = ({ queue, id }: KnownJob) => `${queue} ${id}`;
       for (const job of jobs) if (isBrieflyDelayed(job, Date.now())) delayed.add(identify(job));
-      return jobs.filter(
-        (job) => delayed.has(identify(job)) && (job.state === "running" || isAboutToRun(job, Date.now())),
+      const open = jobs.filter(
+        (job) => delayed.has(identify(job)) && (isRunning(job) || isAboutToRun(job, Date.now())),
       );
+      return { open, isAnyJobRunning: jobs.some(isRunning) };
     };
   }
 

@@ -35,6 +35,8 @@ export async function readKnownJobs(data: Databases, before: KeyCopies, timeMs =
 
 export const isOpen = ({ state }: KnownJob): boolean => state !== "completed" && state !== "failed";
 
+export const isRunning = ({ state }: KnownJob): boolean => state === "running";
+
 const isDueWithin = ({ state, dueAtMs }: KnownJob, nowMs: number, withinMs: number): boolean =>
   state === "delayed" && dueAtMs - nowMs <= withinMs && nowMs - dueAtMs < MAX_LATENESS_MS;
 

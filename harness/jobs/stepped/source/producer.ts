@@ -58,7 +58,11 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID, is
       () => true,
       AbortSignal.any([deployment.signal, AbortSignal.timeout(ADD_TIMEOUT_MS)]),
     );
-    await queue.add(JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }))).finally(queue.close);
+    const data: unknown = JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }));
+    await queue
+      .awaitConnection()
+      .then(() => queue.add(data))
+      .finally(queue.close);
   } else if ("command" in work) {
     const stop = new AbortController();
     const signal = AbortSignal.any([deployment.signal, stop.signal]);

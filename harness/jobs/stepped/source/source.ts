@@ -130,7 +130,7 @@ export class JobSource implements ActionSource {
 
   /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
-    const { data, traffic, testbed, player, processes, options } = deployment;
+    const { data, traffic, testbed, player, processes, effects, options } = deployment;
     const { deliveries } = testbed;
     this.deployment = deployment;
     await deployment.startService();
@@ -167,9 +167,7 @@ export class JobSource implements ActionSource {
         `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name${describeServedQueues(started.keys)}. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
     const job = added.narrowTo(sources);
-    const isWorkerBusy = deliveries.completion.trackWorker(job);
-    const seemsBusy = async () =>
-      (await isWorkerBusy()) || (await readKnownJobs(data, started.keys)).some(({ state }) => state === "running");
+    const seemsBusy = deliveries.completion.trackWorker(job);
     await deliveries.freeWorkers();
     const facts = await deliveries.describe(added, sources, waitedMs);
     const knownMs = this.longestIdleMs;
@@ -178,6 +176,7 @@ export class JobSource implements ActionSource {
       knownMs === undefined ? options.backgroundWindowMs : toIdleTimeoutMs(knownMs),
       seemsBusy,
     );
+    testbed.knownSilenceMs = traffic.nowMs() - Math.max(effects.lastMs, traffic.log.commands.at(-1)?.atMs ?? 0);
     await requireSuccess();
     this.longestIdleMs ??= idleMs;
     facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
