@@ -11,7 +11,7 @@ import {
 } from "../../service/clock-jumps.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
-import { hasJobIn } from "../../service/queues/bull-keys.ts";
+import { lacksStalledCheck } from "../../service/queues/bull-keys.ts";
 import { listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
@@ -269,13 +269,11 @@ export class CrashRecovery {
     return recovery;
   }
 
-  /** Whether Bull holds an open job, but no process has checked for stalled jobs. A process that does so starts with a check. */
   private lacksStalledCheck({ keys }: Snapshot): boolean {
-    const names = [
-      ...[...this.recording.empty.keys.values(), ...keys.values()].map(({ key }) => String(key)),
+    return lacksStalledCheck(keys, [
+      ...[...this.recording.empty.keys.values()].map(({ key }) => String(key)),
       ...this.testbed.deployment.traffic.log.commands.flatMap(({ words = [] }) => words),
-    ];
-    return hasJobIn(["active", "delayed"], keys) && !names.some((name) => name.endsWith(":stalled-check"));
+    ]);
   }
 
   /** Whether the workers did some of the job's work between two snapshots, or touched what the crash had left. */

@@ -27,13 +27,37 @@ export function listBullQueues(keys: KeyCopies): BullQueue[] {
 /** Whether only the periodic check for stalled jobs writes this key. */
 export const isOfStalledCheck = (key: string): boolean => /:stalled(-check)?$/.test(key);
 
-export const READY_STATES = ["wait", "prioritized"];
-export const OPEN_STATES = [...READY_STATES, "active", "paused", "delayed", "waiting-children"];
+const READY_STATES = ["wait", "prioritized"];
+const OPEN_STATES = [...READY_STATES, "active", "paused", "delayed", "waiting-children"];
 
 /** Whether one of the queues has a job in one of these states. Redis deletes a state's key with its last job. */
-export function hasJobIn(states: readonly string[], keys: KeyCopies, queues = listBullQueues(keys)): boolean {
+function hasJobIn(states: readonly string[], keys: KeyCopies, keyStarts: readonly string[]): boolean {
   const names = listNames(keys);
-  return queues.some(({ keyStart }) => states.some((state) => names.includes(keyStart + state)));
+  return keyStarts.some((keyStart) => states.some((state) => names.includes(keyStart + state)));
+}
+
+export const hasReadyJob = (keys: KeyCopies, keyStart: string): boolean => hasJobIn(READY_STATES, keys, [keyStart]);
+
+/** Lists the queues that have got a job since `before`, which shows in their counters. */
+export function listFedQueues(before: KeyCopies, now: KeyCopies): BullQueue[] {
+  const changed = [...now].flatMap(([id, { key, dump }]) => (before.get(id)?.dump.equals(dump) ? [] : String(key)));
+  return listBullQueues(now).filter(({ keyStart }) => changed.includes(`${keyStart}id`));
+}
+
+/** Lists the queues, by the start of their keys, that got their first job after `queued`, and whose workers have finished it. */
+export const listFinishedFollowUps = (queued: KeyCopies, finished: KeyCopies): string[] =>
+  listFedQueues(queued, finished)
+    .map(({ keyStart }) => keyStart)
+    .filter((keyStart) => !listNames(queued).includes(`${keyStart}id`) && !hasJobIn(OPEN_STATES, finished, [keyStart]));
+
+/**
+ * Whether a queue holds an open job, but no process has checked for stalled jobs. A process that does so starts with a check.
+ * @param seen the keys that have existed, and the words of the workers' commands
+ */
+export function lacksStalledCheck(keys: KeyCopies, seen: readonly string[]): boolean {
+  const keyStarts = listBullQueues(keys).map(({ keyStart }) => keyStart);
+  const hasChecked = [...listNames(keys), ...seen].some((name) => name.endsWith(":stalled-check"));
+  return hasJobIn(["active", "delayed"], keys, keyStarts) && !hasChecked;
 }
 
 /** Finds the error of a job's last attempt in the workers' commands, which show it even if the job was then removed. */

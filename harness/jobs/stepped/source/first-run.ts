@@ -9,10 +9,10 @@ import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Tables } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
-import { findFinalError, hasJobIn, listBullQueues } from "../../../service/queues/bull-keys.ts";
+import { findFinalError, listFedQueues } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
 import type { KnownJob } from "../../../service/queues/known-job.ts";
-import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
+import { isRunning, readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
 
@@ -104,17 +104,17 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const created = [...keys].flatMap(([id, { key }]) =>
       before.get(id)?.dump.equals(keys.get(id)!.dump) ? [] : String(key),
     );
-    const fed = listBullQueues(keys).filter(({ keyStart }) => created.includes(`${keyStart}id`));
+    const fed = listFedQueues(before, keys);
     const sent = deployment.traffic.log.commands.map(({ words = [] }) => words);
-    const failed = (await readKnownJobs(data, before)).find(
-      ({ state, error }) => error !== undefined && state !== "completed",
-    );
+    const jobs = await readKnownJobs(data, before);
+    const failed = jobs.find(({ state, error }) => error !== undefined && state !== "completed");
     if (failed) return [`A job in the queue "${failed.queue}" failed`, failed.error, failed];
     for (const queue of fed) {
       const error = findFinalError(queue, sent);
       if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
     }
-    if (stubs.hasDefaults && hasJobIn(["active"], keys, fed)) return ["The job did not finish, even", undefined];
+    if (stubs.hasDefaults && jobs.some((job) => isRunning(job) && fed.some(({ name }) => name === job.queue)))
+      return ["The job did not finish, even", undefined];
     const isGivenUp = created.some(
       (key) => hasRole("owns", key) && (hasRole("givenUp", key) || key === "retry") && !fed.length,
     );

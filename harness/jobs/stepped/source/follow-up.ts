@@ -1,33 +1,19 @@
 // Captures a job that another job or an outbox adds to a Bull queue, so that it can be redelivered too. Redelivering only its origin proves
 // little, because the queue drops a second job with the same id.
 import { setTimeout as sleep } from "node:timers/promises";
-import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
+import { listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
-import { hasJobIn, listBullQueues, OPEN_STATES, READY_STATES } from "../../../service/queues/bull-keys.ts";
+import { hasReadyJob } from "../../../service/queues/bull-keys.ts";
 import { QueuedJob, takeSnapshot } from "../../../service/queues/queued-job.ts";
 import { UntestableJob } from "./first-run.ts";
 
 const STEP_INTERVAL_MS = 5;
 
-/** Lists the queues, by the start of their keys, that got their first job after `queued`, and whose workers have finished it. */
-export function listFinishedFollowUps(queued: KeyCopies, finished: KeyCopies): string[] {
-  const created = [...finished].flatMap(([id, { key }]) => (queued.has(id) ? [] : String(key)));
-  return listBullQueues(finished)
-    .filter((queue) => created.includes(`${queue.keyStart}id`) && !hasJobIn(OPEN_STATES, finished, [queue]))
-    .map(({ keyStart }) => keyStart);
-}
-
 /** Steps the paused workers until the follow-up job is ready, and sets it aside while its origin finishes. The workers end up paused. */
 export async function captureFollowUp(deployment: Deployment, keyStart: string, timeoutMs: number): Promise<QueuedJob> {
   const { data, traffic, processes, testbed, options, signal } = deployment;
   const before = await takeSnapshot(data);
-  const isReady = (keys: KeyCopies) =>
-    hasJobIn(
-      READY_STATES,
-      keys,
-      listBullQueues(keys).filter((queue) => queue.keyStart === keyStart),
-    );
-  for (const endMs = performance.now() + timeoutMs; !isReady(await listKeyCopies(data.redis)); ) {
+  for (const endMs = performance.now() + timeoutMs; !hasReadyJob(await listKeyCopies(data.redis), keyStart); ) {
     if (performance.now() > endMs)
       throw new UntestableJob(
         `The follow-up job in ${keyStart}* was never seen waiting, so it was not redelivered. Test that queue with --bullmq.`,

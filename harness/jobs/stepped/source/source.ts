@@ -13,7 +13,7 @@ import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { type AppPlan, formatCheckFlag, JOB_PAIR_IDS } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/calls.ts";
-import { listBullQueues } from "../../../service/queues/bull-keys.ts";
+import { listBullQueues, listFinishedFollowUps } from "../../../service/queues/bull-keys.ts";
 import {
   describeQueueData,
   isQueueCommand,
@@ -26,7 +26,7 @@ import { hasRole } from "../../../service/queues/queues.ts";
 import { type LoadedScenario, loadStubsAndIgnores } from "../../../service/scenario/load.ts";
 import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenario/trial.ts";
 import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
-import { captureFollowUp, listFinishedFollowUps } from "./follow-up.ts";
+import { captureFollowUp } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
 import { addJob } from "./producer.ts";
 
