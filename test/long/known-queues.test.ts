@@ -39,9 +39,9 @@ test("a delayed follow-up job is named as not tested, and is no repeat", async (
 });
 
 test("a follow-up job with a short delay counts as its origin's work", async () => {
-  const { rows, text } = await run("reminds", "worker-terminate", "--env", "DELAY_MS=1500");
+  const { rows, text } = await run("reminds", "second-job,worker-terminate", "--env", "DELAY_MS=1500");
   expect(text).toContain("POST api.resend.com/emails (2 times)");
-  expect(rows, text).toEqual(["passed: once"]);
+  expect(rows, text).toEqual(["passed: once", "passed: once"]);
 });
 
 test("a follow-up job that is added twice needs a jobId, and then passes", async () => {
@@ -57,12 +57,12 @@ test("a job that outlasts its lock is blamed on the TTL", async () => {
   expect(exitCode).toBe(1);
 });
 
-test("the provider's faults reuse a worker", async () => {
+test("the provider's faults and SIGTERM share a worker", async () => {
   const file = join(folderForTest(), "starts");
   const options = ["--workers", "1", "--env", `STARTS_FILE=${file}`];
-  const { exitCode, text } = await run("plain", "provider-error,provider-reply-lost", ...options);
+  const { exitCode, text } = await run("plain", "provider-error,provider-reply-lost,worker-terminate", ...options);
   expect(exitCode, text).toBe(0);
-  // One worker learns the job, one records it, one does the control run, and one gets all three faults.
+  // One worker learns the job, one records it, one does the control run, and one gets all the faults.
   expect(readFileSync(file, "utf8")).toHaveLength(4);
 });
 
@@ -97,6 +97,13 @@ test("--allow-port needs a server, and cannot name the run's own", async () => {
   const words = ["app", "--bullmq", "mail", "--allow-port", port, "--", "node", "known-queue.mjs"];
   const { exitCode, stderr } = await startHarness(words, folderForTest());
   expect([exitCode, stderr]).toEqual([69, expect.stringContaining(`nothing listens on localhost:${port}`)]);
+});
+
+test("a worker that connects elsewhere is told which variables are set", async () => {
+  const options = ["--bullmq", "mail", "--start-within", "3s"];
+  const { exitCode, text } = await runWorkerTest(options, "node -e setInterval(Date,1000)");
+  expect(text).toMatch(/No worker is connected to this run's servers.*--env 'NAME=\{port\}'/);
+  expect(exitCode).toBe(2);
 });
 
 test("a worker without a source of jobs gets the command to run", async () => {

@@ -47,22 +47,20 @@ export function listJobHolders(recording: JobRecording, now: Snapshot): string[]
 }
 
 /** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */
-export function listCrashLeftovers(
-  { empty, finished, heartbeatPlaces }: JobRecording,
-  crash: Snapshot,
-  now: Snapshot,
-): string[] {
+export function listCrashLeftovers(recording: JobRecording, crash: Snapshot, now: Snapshot): string[] {
+  const { empty, finished, library, heartbeatPlaces } = recording;
   const left = [...crash.items].filter(
     ([id]) => isSameItem(id, crash, now) && !isSameItem(id, crash, finished) && !isSameItem(id, crash, empty),
   );
+  // What a known queue keeps of ended jobs differs from run to run, but starts no work.
+  const hasQueueEnded = usesKnownQueue(recording) && !hasOpenJob(recording, now);
   return [...new Set(left.map(([, { place }]) => place))].filter(
-    (place) => !heartbeatPlaces?.includes(keyPattern(place)),
+    (place) => !heartbeatPlaces?.includes(keyPattern(place)) && !(hasQueueEnded && library?.owns(place)),
   );
 }
 
 /** Whether the crashed worker's job lies untouched in the data of a library that is documented to redeliver jobs. */
 export const isHeldByRedeliveringLibrary = (recording: JobRecording, crash: Snapshot, now: Snapshot): boolean =>
-  (!usesKnownQueue(recording) || hasOpenJob(recording, now)) &&
   listCrashLeftovers(recording, crash, now).some(
     (place) => hasRole("deliversAgain", place) && !hasRole("noJobs", place),
   );

@@ -3,7 +3,7 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { ANY_KEY, analyzeDataAccess, shareAnyResource, toKeyId, toTableId } from "../../service/data/access.ts";
-import { listQueueTables, mayAcquireRedisLock } from "../../service/queues/job-commands.ts";
+import { isQueueCommand, listQueueTables, mayAcquireRedisLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, PAUSE } from "../../service/scenario/trial.ts";
 import type { Command, Profiler } from "./profiler.ts";
 import type { Run } from "./runner.ts";
@@ -19,7 +19,7 @@ export function listRedeliveryTests(profiler: Profiler, action: string): SearchT
   const { row } = timing.job!;
   // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show that work twice.
   const undoesWork = row?.compared.some((column) => !row.kept.includes(column));
-  const leaseAt = steps.findIndex(mayAcquireRedisLock);
+  const leaseAt = steps.findIndex((step) => mayAcquireRedisLock(step) && !isQueueCommand(step, timing.job!));
   // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the first command, nothing else would overlap, so that pause serves only a job that has no other.
   const before = sampleRepeats(
     undoesWork || (profiler.outline.isJob && steps.length === 1) ? steps : steps.slice(1),

@@ -160,6 +160,10 @@ export class Deployment {
     ({ outside: this.outside, places: this.places } = this.instruments);
   }
 
+  get hasPostgres(): boolean {
+    return this.surroundings.database !== undefined;
+  }
+
   /** Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`. */
   async startService(variables: Environment = {}): Promise<void> {
     const { listen = isInPrivateNetwork() ? DEFAULT_REDIS_PORT : 0 } = this.options;
@@ -179,7 +183,7 @@ export class Deployment {
     await this.outside.start(findCaller);
     await this.effects.start(this.options.plan, members, this.traffic);
     const { hasStubs, http, allowedPorts } = this.options.plan;
-    const reachesOnlyRedis = hasStubs && !http && !allowedPorts && !this.surroundings.database;
+    const reachesOnlyRedis = hasStubs && !http && !allowedPorts && !this.hasPostgres;
     await this.processes.start((member) => this.prepare(member, variables), !reachesOnlyRedis);
     await this.outside.serveKnownPorts(LOOPBACK, findCaller);
     this.traffic.isStarting = false;

@@ -35,7 +35,9 @@ export class JobOverlapper {
     const { traffic, processes } = this.parts;
     const job = first.job!;
     const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
-    const waitsForSecond = mode === "queued-together" || (mode === "jobs-in-one-worker" && traffic.faults.length === 0);
+    const isBacklog = mode === "jobs-in-one-worker" && traffic.faults.length === 0;
+    const waitsForSecond = isBacklog || mode === "queued-together";
+    if (isBacklog) await this.timeOutReads();
     let answers: Answer[] = [];
     await testbed.withFaults(async () => {
       const adding = await this.startFirst(first, waitsForSecond);
@@ -73,6 +75,14 @@ export class JobOverlapper {
       overlap.mayHaveOpenJob = await this.mayHaveOpenJob(job);
     });
     return { answers, overlap };
+  }
+
+  /** Lets the workers' blocking reads time out, as in a long idle period. Only after that does BullMQ start two waiting jobs in the same tick. */
+  private async timeOutReads(): Promise<void> {
+    const { traffic, data, processes } = this.parts;
+    await processes.waitUntilIdle();
+    if (!traffic.mayBlockForever) await data.unblockClients();
+    await processes.waitUntilIdle();
   }
 
   /** Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and not begun */

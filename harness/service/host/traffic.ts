@@ -179,6 +179,11 @@ export class TrafficProxy {
     );
   }
 
+  /** Whether a blocking Redis read may have the timeout 0, so that its client never expects an empty reply. */
+  get mayBlockForever(): boolean {
+    return [...this.connections].some(({ isBlocking, link }) => isBlocking && link.request?.words?.includes("0"));
+  }
+
   /** Whether Holdfast has delayed any database command of this process during the current test run. */
   wasPaused(sender: string): boolean {
     return this.gate.delayed.has(sender);

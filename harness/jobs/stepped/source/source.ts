@@ -35,6 +35,10 @@ const JOB_ACTION_NAME = "job";
 const nameJob = (id: number): string => `job ${id}`;
 /** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
 const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
+const NOT_CONNECTED =
+  "No worker is connected to this run's servers. Holdfast sets REDIS_URL, REDIS_HOST and REDIS_PORT, and PORT is a free port for HTTP. If the worker reads Redis's address elsewhere, add --env 'NAME={url}' or --env 'NAME={port}'.";
+const NO_POSTGRES =
+  "This run has no PostgreSQL. If the worker needs one, add --postgres with its schema, or --postgres empty.";
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
 /** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
 const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
@@ -162,10 +166,13 @@ export class JobSource implements ActionSource {
     const sources = await deliveries.offer(added, "first", dequeueTimeoutMs);
     const waitedMs = performance.now() - offeredMs;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
-    if (sources.length === 0)
+    if (sources.length === 0) {
+      const advice =
+        traffic.connectionCount > 0 ? `Check the queue's name${describeServedQueues(started.keys)}.` : NOT_CONNECTED;
       throw new UntestableJob(
-        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name${describeServedQueues(started.keys)}. For a slow worker, add --start-within.${processes.quoteOutput()}`,
+        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. ${advice} For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
+    }
     const job = added.narrowTo(sources);
     const seemsBusy = deliveries.completion.trackWorker(job);
     await deliveries.freeWorkers();
@@ -223,6 +230,7 @@ export class JobSource implements ActionSource {
   explainError(deployment: Deployment, error: UsageError): UsageError {
     // Mention TLS only after a failure, because the job may not need the connection that uses it.
     if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
+    if (error.code === "PROGRAM_ENDED" && !deployment.hasPostgres) error.message += `\n${NO_POSTGRES}`;
     if (error instanceof FailingJob || error.code === "OWN_SERVER") return error;
     // Timing decides whether a worker without Redis fails its start or its job, so both must give the same verdict.
     const refusal = explainRefusals(deployment) || (deployment.tlsClient && error.message);
