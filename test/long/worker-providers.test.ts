@@ -52,6 +52,11 @@ test.each([
   expect([exitCode, rows], text).toEqual([code, [row]]);
 });
 
+test("a title shows where two long calls differ", async () => {
+  const { text } = await runOrders("draft", "second-job", false, "--data", `{"a":"${"x ".repeat(40)}","id":"{id}"}`);
+  expect(text).toMatch(/id: "2"} instead of \{….*id: "1"}/);
+});
+
 test("a finding about two jobs also fails a run that --bail ends", async () => {
   const { exitCode, rows, text } = await runOrders("key", "redeliver,second-job", false, "--bail");
   expect([exitCode, rows.at(-1)], text).toEqual([1, "failed: taken for a repeat"]);

@@ -1,7 +1,9 @@
 // Formats the message of a finding: one line that states the damage, then a diff of the relevant columns.
+
 import { groupBy } from "../../core/collections.ts";
-import { redactAndTruncate } from "../../core/secrets.ts";
+import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
+import { elideCommonPrefix } from "../../results/common-start.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
 import { suggestReadOnly } from "../../service/providers/advice.ts";
 import {
@@ -17,6 +19,7 @@ import { formatDuration } from "./times.ts";
 
 const MAX_DIFF_LINES = 8;
 const MAX_DIFF_COLUMNS = 5;
+const MAX_VALUE_LENGTH = 60;
 const MAX_UNCHANGED_COLUMNS_SHOWN = 2;
 /** Pairing missing rows with extra rows is quadratic, so only this many candidates per table are considered. */
 const MAX_ROW_MATCH_CANDIDATES = 50;
@@ -200,7 +203,9 @@ function describeChanges(changes: readonly RowChange[]): string {
   const [{ row, expected, columns }] = changes as [RowChange];
   const { table, source, isExtra, isRepeat } = row;
   if (expected) {
-    const [is, should] = [row, expected].map(({ cells }) => redactAndTruncate(cells[columns[0]!] ?? "nothing", 60));
+    const read = ({ cells }: RowDiff) => redactSecrets(cells[columns[0]!] ?? "nothing");
+    const values = elideCommonPrefix(read(row), read(expected), MAX_VALUE_LENGTH);
+    const [is, should] = values.map((value) => redactAndTruncate(value, MAX_VALUE_LENGTH));
     if (source === "reads" && table !== "observe") return `left ${table} at ${is} instead of ${should}`;
     if (source === "reads") return `made a later read give ${is} instead of ${should}`;
     if (source === "calls") return `sent ${table} with ${is} instead of ${should}`;
