@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
+import { unlessAborted } from "../../core/waiting.ts";
 import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
 import { formatStatus, type Outcome } from "../../service/data/outcome.ts";
@@ -16,7 +17,14 @@ import { formatDuration } from "../judge/times.ts";
 import { playTrial } from "../play.ts";
 import { describeDeadlock } from "../search/deadlock.ts";
 import { FlakyRunError } from "../search/profiler.ts";
-import type { ProcessControl, Run, ScenarioRunner, ScenariosUnderTest, ScheduleRunOptions } from "../search/runner.ts";
+import {
+  HangsPastLimitError,
+  type ProcessControl,
+  type Run,
+  type ScenarioRunner,
+  type ScenariosUnderTest,
+  type ScheduleRunOptions,
+} from "../search/runner.ts";
 
 /** Supplies the requests or jobs to test, for example from a scenario file or from a recording of the user's tests. */
 export interface ActionSource {
@@ -45,6 +53,9 @@ export interface RealProcessRunnerOptions extends Omit<DeploymentOptions, "backg
 /** Process kills are not tested if the service needs more CPU time than this to start, because each kill costs a restart. `--time` overrides this. */
 const SKIP_KILLS_IF_STARTUP_EXCEEDS_MS = 2_000;
 const JUST_OVER_A_SECOND_MS = 1_050;
+/** After the time limit, a request gets this long to respond, instead of the full response timeout. */
+const HANG_AFTER_LIMIT_MS = 10_000;
+const HANG_CHECK_EVERY_MS = 500;
 
 interface RunningService {
   deployment: Deployment;
@@ -60,6 +71,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   generation = 0;
   servers = 0;
   spentMs = 0;
+  timeLimitMs = Number.POSITIVE_INFINITY;
   private readonly source: ActionSource;
   private readonly options: RealProcessRunnerOptions;
   private readonly backgroundWindowMs: number;
@@ -214,19 +226,31 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       this.options.tell(
         `${schedule.trial.actions[0]} left inconsistent state after a fault. Waiting to see if the service repairs it (shorten the wait with --recover-within).`,
       );
+    const { deployment } = running;
+    const player = deployment.playersByScenario.get(schedule.trial.scenario) ?? deployment.player;
+    const hang = new AbortController();
+    const hangCheck = setInterval(() => {
+      const isLate = this.spentMs + performance.now() - startMs >= this.timeLimitMs;
+      if (isLate && player.longestWaitMs >= HANG_AFTER_LIMIT_MS)
+        hang.abort(new HangsPastLimitError(schedule.trial.actions[0]));
+    }, HANG_CHECK_EVERY_MS);
     try {
-      const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));
+      const run = await deployment.runUntilAborted(() =>
+        unlessAborted(hang.signal, this.playOn(running, schedule, hints, options)),
+      );
       const [answer] = run.outcome?.answers ?? [];
       if (answer && answer.status !== 429 && !running.verified)
         getOrCompute(this.usualStatuses, schedule.trial.scenario, () => formatStatus(answer));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
+      if (error instanceof HangsPastLimitError) await this.stop();
       if (!(error instanceof RestartFailedError) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the start command failed to restart the service";
       await this.stop();
       // The service cannot restart after a kill, so rerun without the fault. The fault is then reported as not tested.
       return await this.play({ ...schedule, faults: [] }, hints, options);
     } finally {
+      clearInterval(hangCheck);
       this.spentMs += performance.now() - startMs;
     }
   }

@@ -130,7 +130,8 @@ export class Profiler {
   private readonly commandsOf = new WeakMap<Outcome, readonly SeenCommand[]>();
   /** The tables, keys and hosts that the scenario's actions write. */
   private readonly writes: string[] = [];
-  private wasRateLimited = false;
+  /** Whether a request got a 429 or no response, unlike in the user's tests. */
+  private wasExhausted = false;
   private readonly driftingTables = new Set<string>();
 
   constructor(runner: ScenarioRunner, outline: ScenarioOutline, idle: IdleServiceBehaviour) {
@@ -193,7 +194,7 @@ export class Profiler {
     const { comparedKeys } = this.outline;
     const run = await this.runner.play(schedule, { timings, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
     this.checkRestore(run);
-    this.wasRateLimited ||= run.outcome?.answers[0]?.status === 429 && this.outline.recorded?.status !== 429;
+    this.wasExhausted ||= run.outcome?.answers[0]?.status === 429 && this.outline.recorded?.status !== 429;
     for (const kind of run.routineKinds ?? []) this.backgroundKinds.add(kind);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
     return { ...run, outcome: run.outcome && dropPeriodicExternalCalls(run.outcome, idle.activity) };
@@ -228,7 +229,12 @@ export class Profiler {
     const trial = { scenario: this.outline.name, mode, actions };
     const run = await runOrThrowIfIncomplete((options) => this.play({ trial, faults: [], variant }, hints, options));
     if (this.runner.warm) this.commandsOf.set(run.outcome, run.commands);
-    return run;
+    if (!this.outline.recorded || run.outcome.answers[0]?.status !== 0) return run;
+    this.wasExhausted = true;
+    if (mode === "profiling") return run;
+    // The service has stopped responding. As a baseline, this run would let a race pass that also got no response.
+    await this.runner.warm?.restart();
+    throw new FlakyRunError("got a response at first, and none later");
   }
 
   /**
@@ -237,11 +243,11 @@ export class Profiler {
    */
   async profileAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
-    this.wasRateLimited = false;
+    this.wasExhausted = false;
     const attempt = this.measureAction(action);
     await attempt.catch(() => {});
-    if (!warm || !this.outline.recorded || !this.wasRateLimited) return await attempt;
-    // The request got a 429. Tests of other routes may have exhausted an in-memory rate limiter, so restart the service and measure again.
+    if (!warm || !this.outline.recorded || !this.wasExhausted) return await attempt;
+    // Tests of other routes may have exhausted an in-memory rate limiter or a connection pool, so restart the service and measure again.
     this.profiles.delete(action);
     await warm.restart();
     return await this.measureAction(action);

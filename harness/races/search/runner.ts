@@ -50,7 +50,12 @@ export interface ScenarioRunner {
   readonly warm?: ProcessControl | undefined;
 }
 
+/** Thrown if the time limit has passed while a request hangs. The service has then been stopped. */
+export class HangsPastLimitError extends Error {}
+
 export interface ProcessControl {
+  /** Once `spentMs` exceeds this limit, `play` gives up on a hanging request, and throws HangsPastLimitError. */
+  timeLimitMs: number;
   /** Counts restarts of the service. Results from before and after a restart may contain different ids, so they must not be compared. */
   readonly generation: number;
   readonly servers: number;

@@ -35,7 +35,7 @@ import { BaselineFailedError, FlakyRunError, NoResponseError, Profiler, profileI
 import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./remarks.ts";
 import { RepairWaitQueue } from "./repair-waits.ts";
 import { describeLowRouteCoverage, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
-import type { Run, ScenarioRunner } from "./runner.ts";
+import { HangsPastLimitError, type Run, type ScenarioRunner } from "./runner.ts";
 import { listRaceAndFaultTests, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
 
 const REQUIRED_TESTS_LABEL = "each pause and each fault";
@@ -96,12 +96,21 @@ export class ScenarioSearch {
     const needsOwn = ({ recorded, sharesStart, isJob }: ScenarioOutline) =>
       this.runner.warm && !recorded && !sharesStart && !isJob;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
+    const { warm } = this.runner;
+    if (warm && this.options.isTimeGiven) warm.timeLimitMs = this.options.timeMs;
     try {
       for (const group of groups) await this.search(group);
     } catch (error) {
-      if (!(error instanceof BaselineFailedError)) throw error;
-      await this.endAt(error);
+      if (error instanceof HangsPastLimitError)
+        this.tally.markUntested(
+          REQUIRED_TESTS_LABEL,
+          `The time limit was reached while ${error.message} got no response. Look for a leaked connection or lock in your service, or raise --time.`,
+        );
+      else if (error instanceof BaselineFailedError) await this.endAt(error);
+      else throw error;
     }
+    // The findings so far must still be confirmed.
+    if (warm) warm.timeLimitMs = Number.POSITIVE_INFINITY;
     if (this.findings.violations.length > 0) this.showProgress("confirming");
     await this.findings.confirmOnFreshProcesses();
     this.addEvidence();

@@ -22,6 +22,8 @@ export class ScenarioExecutor {
   private readonly networkErrors = new WeakSet<object>();
   private readonly routes = new WeakMap<Response, string>();
   private readonly setupCookies: Cookies[] = [];
+  /** The requests that await their response. */
+  private readonly unanswered = new Set<{ sentMs: number }>();
   private state: unknown;
   private isInSetup = true;
 
@@ -57,9 +59,16 @@ export class ScenarioExecutor {
     };
   }
 
+  /** How long the oldest unanswered request has waited. 0 if there is none. */
+  get longestWaitMs(): number {
+    return Math.max(0, ...[...this.unanswered].map(({ sentMs }) => this.testbed.nowMs() - sentMs));
+  }
+
   private readonly send: SendRequest = async (path, init) => {
     // Validate the request first, so that an invalid one is reported as a scenario error instead of a network failure.
     new Request(`http://service${path}`, init);
+    const request = { sentMs: this.testbed.nowMs() };
+    this.unanswered.add(request);
     try {
       const response = await this.testbed.send(path, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS), ...init });
       const text = await response.clone().text();
@@ -74,6 +83,7 @@ export class ScenarioExecutor {
       this.networkErrors.add(Object(error));
       throw error;
     } finally {
+      this.unanswered.delete(request);
       await this.stubs.callBack();
     }
   };
