@@ -176,7 +176,7 @@ export type WarmAppRunOptions = AppRunOptions &
 
 /** The options of `harness app` that describe the service. */
 export interface SimulateAppOptions
-  extends Pick<CodeSection<typeof appOptions>, Exclude<(typeof SERVICE_OPTIONS)[number], "allowPort">> {
+  extends Pick<CodeSection<typeof appOptions>, Exclude<(typeof SERVICE_OPTIONS)[number], "allowPort" | "envDefaults">> {
   /** `"node worker.js"`, or its words. With `role`, it may be left out. */
   readonly command?: string | readonly string[] | undefined;
   /** The folder of the program. Default: that of the simulation. */

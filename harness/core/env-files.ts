@@ -50,6 +50,15 @@ export function findEnvFiles(cwd: string, commands: readonly string[] = [], env:
   }));
 }
 
+/** The variables of the `.env` files that common loaders read. The first file that has a variable wins. */
+export const readLoadedVariables = (cwd: string): Record<string, string> =>
+  Object.assign(
+    {},
+    ...findEnvFiles(cwd)
+      .flatMap(({ isLoaded, variables }) => (isLoaded ? [variables] : []))
+      .reverse(),
+  );
+
 /** Registers the secrets in the project's `.env` files for redaction. */
 export function registerEnvFileSecrets(cwd: string, commands: readonly string[] = []): void {
   const files = findEnvFiles(cwd, includeNpmScripts(commands, cwd));
@@ -66,7 +75,9 @@ export function registerEnvFileSecrets(cwd: string, commands: readonly string[] 
       { ...variables, ...ofLoadedFiles },
     ])
       registerEnvSecrets(
-        Object.fromEntries(Object.entries(variables).map(([name, text]) => [name, expand(text, scope, [name])])),
+        Object.fromEntries(
+          Object.entries(variables).map(([name, text]) => [name, expandReferences(text, scope, [name])]),
+        ),
       );
   }
 }
@@ -81,12 +92,12 @@ const REFERENCE = /\\\$|\$\{(\w+)(?::?-([^{}]*))?\}|\$([a-z_]\w*)/gi;
  * Expands `$NAME` references, as dotenv-expand and shells do.
  * @param open the variables currently being expanded, to prevent infinite recursion
  */
-function expand(text: string, scope: Variables, open: readonly string[] = []): string {
+export function expandReferences(text: string, scope: Variables, open: readonly string[] = []): string {
   return text.replace(REFERENCE, (_, braced: string | undefined, fallback = "", bare: string | undefined) => {
     const name = braced ?? bare;
     if (name === undefined) return "$";
     const value = Object.hasOwn(scope, name) && !open.includes(name) ? scope[name] : undefined;
-    return expand(value || fallback, scope, [...open, name]);
+    return expandReferences(value || fallback, scope, [...open, name]);
   });
 }
 

@@ -50,6 +50,12 @@ export const appOptions = {
     summary:
       "Set an environment variable for the program and all other commands. {url}, {host}, {port}, {sentinels}, {nodes}, {pgport}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
   }),
+  envDefaults: option({
+    group: PROGRAM_HELP_GROUP,
+    type: stringParser("FILE"),
+    examples: [".env.example"],
+    summary: "Take unset variables from this file, also for --postgres. Empty addresses and secrets get test values",
+  }),
   postgres: option({
     group: PROGRAM_HELP_GROUP,
     type: stringParser("SETUP"),

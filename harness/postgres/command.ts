@@ -30,6 +30,8 @@ export interface CommandOptions {
   file: string;
   /** The setup command's working directory. Defaults to the nearest folder with a package.json, searching upwards from `file`. */
   cwd?: string | undefined;
+  /** The variables that the setup command inherits. Default: those of this process. */
+  environment?: NodeJS.ProcessEnv | undefined;
   /** The folder with the server's Unix socket. */
   folder: string;
   supervisor: Supervisor;
@@ -46,9 +48,9 @@ const KEPT_CHARACTERS = 2_000;
  * of the private server.
  */
 export async function runSetupCommand(command: string, options: CommandOptions): Promise<void> {
-  const { file, folder, supervisor, rewrite } = options;
+  const { file, folder, supervisor, rewrite, environment = process.env } = options;
   const cwd = options.cwd ?? findProject(file);
-  const project = { cwd, environment: process.env, commands: [command] };
+  const project = { cwd, environment, commands: [command] };
   const addresses = findUserServerAddresses(project);
   assertAddressesRedirectable(addresses, project);
   registerEnvFileSecrets(cwd, [command]);
@@ -59,7 +61,11 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   if (unguarded) process.stderr.write(`${unguarded}\n`);
   const guard = openConnectionGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
   const scheme = findDatabaseScheme(addresses);
-  const gateway = await openGateway(folder, { scheme, rewrite, fail, isSetup: true, onListen: guard.allow });
+  const gateway = await openGateway(
+    folder,
+    { scheme, rewrite, fail, isSetup: true, onListen: guard.allow },
+    environment,
+  );
   registerSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
   guard.allow(redis.address);

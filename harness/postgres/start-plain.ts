@@ -24,14 +24,19 @@ export async function startAndSetUp(
   setup: PostgresSetup,
   file: string,
   supervisor: Supervisor,
-  { signal, cwd, serverEnv }: Pick<SetupPlace, "signal" | "cwd"> & Pick<ServerOptions, "serverEnv"> = {},
+  {
+    signal,
+    cwd,
+    serverEnv,
+    environment,
+  }: Pick<SetupPlace, "signal" | "cwd" | "environment"> & Pick<ServerOptions, "serverEnv"> = {},
 ): Promise<PostgresServer> {
   const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
   const server = await startPostgres({ programs, supervisor, serverEnv });
   // Stopping the server also aborts a setup that is running SQL files.
   signal?.addEventListener("abort", server.end);
   try {
-    await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal });
+    await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal, environment });
   } catch (error) {
     server.end();
     throw error;

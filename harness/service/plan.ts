@@ -106,6 +106,8 @@ export const appPlanSchema = z.object({
     .optional(),
   /** Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are filled in. */
   env: z.record(z.string(), z.string()),
+  /** The file with values for unset variables. */
+  envDefaults: z.string().optional(),
   work: workSchema,
   /** Absent if the run sees no effects, and only other properties are judged. */
   effects: effectSourceSchema.optional(),

@@ -77,6 +77,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     sentinelName: [["primary"], { topology: "sentinel" }],
     listen: [["0"]],
     allowPort: [["27017"]],
+    envDefaults: [["enqueue.mjs"]],
     redisBin: [["redis-server"]],
     time: [["5s"], VIRTUAL],
     schedules: [["50"], VIRTUAL],

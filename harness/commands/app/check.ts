@@ -1,4 +1,5 @@
 import { randomInt } from "node:crypto";
+import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
@@ -47,6 +48,8 @@ export async function validateAppOptions(
   rejectConflictingOptions(values, plan, mode);
   refuseMissingServers(options, mode);
   rejectUnusableEffectsPlaceholder(plan, mode);
+  // A missing file must also fail a dry run, with which `init --ci` checks its commands.
+  if (plan.envDefaults !== undefined) readEnvDefaults(plan.envDefaults, context.cwd, {});
   await rejectUnsupportedRun(await listUnmetModeRequirements(mode, requested), mode, requested);
 
   const { shard: _, ...stored } = given;

@@ -79,7 +79,7 @@ const ONLY_FOR_SEARCHES: UnsupportedOptionGroup = {
   mayBeConfigured: true,
 };
 const NOT_IN_VIRTUAL_TIME: UnsupportedOptionGroup = {
-  options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin", "allowPort"],
+  options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin", "allowPort", "envDefaults"],
   reason: "does not work in virtual time",
   code: "NOT_VIRTUAL",
 };

@@ -26,6 +26,7 @@ export function buildAppPlanFromOptions(
     command: roles?.[0]?.command ?? command,
     roles,
     env: Object.fromEntries(values.env.map(readVariable)),
+    envDefaults: values.envDefaults,
     work: readWork(values),
     effects: readEffects(values, mode),
     guarantee: values.guarantee,

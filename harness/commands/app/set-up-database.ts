@@ -19,16 +19,18 @@ export async function setUpDatabase(
   io: CommandIo,
   serverEnv: Record<string, string> = {},
 ): Promise<PostgresServer> {
-  const { cwd, signal, progress } = io;
+  const { cwd, signal, progress, environment } = io;
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
   const file = join(cwd, "package.json");
   try {
-    return await startAndSetUp(setup, file, supervisor, { signal, cwd, serverEnv });
+    return await startAndSetUp(setup, file, supervisor, { signal, cwd, serverEnv, environment });
   } catch (error) {
     const project = findProject(file);
     const hasFailed = error instanceof UsageError && error.code === "BAD_SIMULATION";
     if (!hasFailed || !("command" in setup) || project === cwd) throw error;
     progress.note(`The database setup failed in ${cwd}, so Holdfast retries it in ${project}.`);
-    return await startAndSetUp(setup, file, supervisor, { signal, serverEnv }).catch(() => Promise.reject(error));
+    return await startAndSetUp(setup, file, supervisor, { signal, serverEnv, environment }).catch(() =>
+      Promise.reject(error),
+    );
   }
 }

@@ -12,6 +12,7 @@ import type { AppPlan } from "../../service/plan.ts";
 import { listBullQueues } from "../../service/queues/bull-keys.ts";
 import { findLibrary } from "../../service/queues/queues.ts";
 import type { CommandIo } from "../io.ts";
+import { dependsOn, readManifest } from "../manifest.ts";
 import type { RunRequest } from "../run.ts";
 import { openAppTestEnvironment } from "./surroundings.ts";
 
@@ -74,8 +75,10 @@ export async function suggestQueue(
     await started.runUntilAborted(() => started.startService());
     advice = await describeQueues(started, commandLine);
   } catch (error) {
-    // A program that does not start here may be no worker at all.
     if (!(error instanceof HarnessError)) throw error;
+    // A program that does not start here may be no worker at all, unless its project depends on a queue.
+    if (["bullmq", "bull"].some((name) => dependsOn(readManifest(cwd), name)))
+      advice = `Holdfast could not start the worker to find its queues. ${error.message}`;
   } finally {
     io.progress.end();
     await deployment?.close();

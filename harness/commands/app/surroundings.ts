@@ -1,6 +1,7 @@
 // The environment of the tested program: a private PostgreSQL, and variables that redirect it from the user's servers to private
 // ones.
 
+import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
@@ -18,7 +19,7 @@ import {
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { warnOfUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
-import { registerSecret } from "../../core/secrets.ts";
+import { registerEnvSecrets, registerSecret } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { ServerSetOptions } from "../../jobs/outages/lanes.ts";
 import { openMovedClock } from "../../jobs/outages/ticks.ts";
@@ -82,8 +83,9 @@ const warned = new WeakSet<CommandIo["progress"]>();
 export async function openAppTestEnvironment(
   wanted: AppTestEnvironmentOptions,
   run: Owner,
-  io: CommandIo,
+  given: CommandIo,
 ): Promise<AppTestEnvironment> {
+  const io = addEnvDefaults(wanted.plan, given);
   const { plan, postgres, externalServer, refusesOutside = plan.hasStubs === true && !isInPrivateNetwork() } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer
@@ -156,6 +158,16 @@ export async function openAppTestEnvironment(
       await first.close();
     },
   };
+}
+
+/** The values of `--env-defaults` count as exported variables, so their addresses are redirected and their secrets redacted. */
+function addEnvDefaults({ envDefaults, tests }: AppPlan, io: CommandIo): CommandIo {
+  if (envDefaults === undefined) return io;
+  const defaults = readEnvDefaults(envDefaults, io.cwd, io.environment);
+  // Test runners set NODE_ENV to `test` only if it is unset.
+  if (tests !== undefined) delete defaults.NODE_ENV;
+  registerEnvSecrets(defaults);
+  return { ...io, environment: { ...io.environment, ...defaults } };
 }
 
 const BYPASSES_ROW_SECURITY_WARNING =

@@ -1,4 +1,4 @@
-import { findEnvFiles } from "../env-files.ts";
+import { readLoadedVariables } from "../env-files.ts";
 import { UsageError } from "../errors.ts";
 import { mapJsonStrings, registerSecret, SECRET_PLACEHOLDER_PATTERN } from "../secrets.ts";
 
@@ -22,5 +22,4 @@ export function expandSecretPlaceholders<Value>(value: Value): Value {
   );
 }
 
-const readFromEnvFiles = (variable: string): string | undefined =>
-  findEnvFiles(process.cwd()).find(({ isLoaded, variables }) => isLoaded && variable in variables)?.variables[variable];
+const readFromEnvFiles = (variable: string): string | undefined => readLoadedVariables(process.cwd())[variable];

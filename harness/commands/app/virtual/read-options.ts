@@ -20,7 +20,7 @@ export const SERVICE_OPTIONS = [
   ...(["workers", "role", "startWithin", "env", "effect", "effectFile", "effectSql", "effectHttp"] as const),
   ...(["guarantee", "check", "never", "recoverWithin", "answerWithin", "assume"] as const),
   ...(["start", "bullmq", "jobOptions", "http", "request", "header", "data", "jobs", "rate", "scenario"] as const),
-  ...(["due", "tests", "backgroundWithin", "jobName", "queuePrefix", "allowPort"] as const),
+  ...(["due", "tests", "backgroundWithin", "jobName", "queuePrefix", "allowPort", "envDefaults"] as const),
 ] as const;
 
 const commandSchema = z.union([z.string().transform((line) => [line]), z.array(z.string())]).default([]);

@@ -64,7 +64,14 @@ const SAMPLES = {
   ...{ header: "A: b", data: "{}", jobs: "5", rate: "5/s", faults: "worker-kill(at=1s)", skipFaults: "reset" },
   ...{ onlyFaults: "drop-idle", bail: "true", duration: "5s", seed: "1", topology: "cluster", sentinelName: "main" },
   ...{ redis: "redis://127.0.0.1:6390", listen: "0", redisBin: "redis-server", virtual, time: "5s", schedules: "3" },
-  ...{ cores: "1", shard: "1/2", jobName: "welcome", queuePrefix: "shop", allowPort: "27017" },
+  ...{
+    cores: "1",
+    shard: "1/2",
+    jobName: "welcome",
+    queuePrefix: "shop",
+    allowPort: "27017",
+    envDefaults: "worker.mjs",
+  },
 };
 const keyOf = (flag) => Object.keys(SAMPLES).find((key) => `--${flagName(key)}` === flag);
 

@@ -1,0 +1,48 @@
+// Reads the file of `--env-defaults`, which is usually a template such as `.env.example`.
+import { statSync } from "node:fs";
+import { resolve } from "node:path";
+import { expandReferences, readLoadedVariables, readVariables } from "./env-files.ts";
+import { invalidOptionsError } from "./errors.ts";
+import { tryOr } from "./try-or.ts";
+
+/** Test values for the variables that a template leaves empty, by their names. The first match counts. */
+const TEST_VALUES: readonly (readonly [RegExp, string])[] = [
+  [/^NODE_ENV$/, "development"],
+  [/REDIS.*UR[LI]$/, "redis://localhost:6379"],
+  [/REDIS.*PORT$/, "6379"],
+  [/(^|_)(DB|DATABASE|PG|POSTGRES).*UR[LI]$/, "postgresql://test:test@localhost:5432/test"],
+  [/(^|_)(DB|DATABASE|PG|POSTGRES).*PORT$/, "5432"],
+  [/(^|_)(DB|DATABASE|PG|POSTGRES|REDIS).*HOST$/, "localhost"],
+  [/(SMTP|MAIL).*PORT$/, "587"],
+  [/(SMTP|MAIL).*HOST$/, "mail.example"],
+  [/UR[LI]$/, "https://service.example"],
+  [/(EMAIL|_FROM)$/, "test@example.com"],
+  [/(USER|NAME|_DB|DATABASE|_ID)$/, "test"],
+  [/(SECRET|KEY|TOKEN|PASS(WORD)?)$/, "0123456789abcdef".repeat(2)],
+];
+
+/** The run's Redis has no login. */
+const KEPT_EMPTY = /REDIS.*(USER(NAME)?|PASS(WORD)?)$/;
+
+/**
+ * The file's values for the variables that neither the environment nor the project's `.env` files set.
+ * @throws UsageError if the file does not exist
+ */
+export function readEnvDefaults(
+  file: string,
+  cwd: string,
+  environment: Readonly<Record<string, string | undefined>>,
+): Record<string, string> {
+  const path = resolve(cwd, file);
+  if (!tryOr(() => statSync(path).isFile(), false))
+    throw invalidOptionsError(`--env-defaults ${file}: there is no such file. Name one such as .env.example.`);
+  const given = { ...readLoadedVariables(cwd), ...environment };
+  const missing = Object.entries(readVariables(path))
+    .filter(([name]) => given[name] === undefined)
+    .map(([name, text]): [string, string] => [name, KEPT_EMPTY.test(name) ? "" : text || findTestValue(name)]);
+  const scope = { ...given, ...Object.fromEntries(missing) };
+  return Object.fromEntries(missing.map(([name, text]) => [name, expandReferences(text, scope, [name])]));
+}
+
+/** Empty if the name does not show what the variable is for. */
+export const findTestValue = (name: string): string => TEST_VALUES.find(([pattern]) => pattern.test(name))?.[1] ?? "";

@@ -1,0 +1,24 @@
+import { expect, test } from "vitest";
+import { readEnvDefaults } from "../../../../harness/core/env-defaults.ts";
+import { project } from "../../../support/simulations/project.ts";
+
+const read = (lines, files = {}, environment = {}) =>
+  readEnvDefaults(".env.example", project({ ".env.example": lines.join("\n"), ...files }), environment);
+
+test("the environment and .env win", () => {
+  expect(read(["A=1", "B=1", "C=$A$B"], { ".env": "A=2" }, { B: "3" })).toEqual({ C: "23" });
+});
+
+test("empty addresses and secrets get test values", () => {
+  expect(read(["DB_HOST=", "JWT_SECRET=", "PAY_URL=", "DEBUG=", "REDIS_PASSWORD=yours"])).toEqual({
+    DB_HOST: "localhost",
+    JWT_SECRET: expect.stringMatching(/^\w{32}$/),
+    PAY_URL: "https://service.example",
+    DEBUG: "",
+    REDIS_PASSWORD: "",
+  });
+});
+
+test("a missing file is a usage error", () => {
+  expect(() => readEnvDefaults("nowhere", project({}), {})).toThrow("--env-defaults nowhere: there is no such file");
+});
