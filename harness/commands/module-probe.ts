@@ -71,6 +71,8 @@ interface ProbeOptions {
   limits?: ProbeLimits;
   /** The module's working folder. Default: that of this process. */
   cwd?: string;
+  /** Variables to add to those of this process. */
+  variables?: Readonly<Record<string, string>>;
   /** If set, the probe also calls the module's createLock with these options. */
   lockOptions?: Readonly<Record<string, unknown>>;
   /** True if the module will only be simulated, so its file writes are redirected to memory during the test load. */
@@ -106,9 +108,9 @@ const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.re
  * later, by the real load. createLock may throw or wait here, because no Redis is running yet.
  */
 export function probeModule(path: string, options: ProbeOptions = {}): Promise<ModuleProbe> {
-  const { lockOptions, isVirtual, isCrdt, commandToAdvise } = options;
+  const { lockOptions, isVirtual, isCrdt, commandToAdvise, variables } = options;
   const isolation = isCrdt ? "replicas" : isVirtual ? "memory" : "disk";
-  const key = JSON.stringify([path, lockOptions, isolation, commandToAdvise]);
+  const key = JSON.stringify([path, lockOptions, isolation, commandToAdvise, variables]);
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
@@ -132,7 +134,7 @@ export async function whyNotLoadable(path: string): Promise<string | undefined> 
 function startProbe(
   path: string,
   isolation: "replicas" | "memory" | "disk",
-  { limits = LIMITS, lockOptions, commandToAdvise = "", cwd }: ProbeOptions,
+  { limits = LIMITS, lockOptions, commandToAdvise = "", cwd, variables }: ProbeOptions,
 ): Promise<ModuleProbe> {
   const { processorS, waitMs, totalMs = BLOCKED_MS } = limits;
   return new Promise((resolve, reject) => {
@@ -151,6 +153,7 @@ function startProbe(
       // A separate process group, so that processes that the module starts are ended too.
       detached: true,
       cwd,
+      env: { ...process.env, ...variables },
     });
     let exitCode = "";
     child.stdout?.setEncoding("utf8").on("data", (text: string) => {

@@ -78,7 +78,47 @@ describe("a worker", () => {
     [
       "a computed, circular name",
       { "w.mjs": `${BULLMQ} const a = b, b = a; new Worker(a, run);` },
-      "app --bullmq QUEUE -- node w.mjs",
+      "app -- node w.mjs",
+    ],
+    [
+      "Bull",
+      {
+        "package.json": manifest(["bull"], { start: "pm2 start w.js" }),
+        "q.js": `const Bull = require("bull");
+          const mail = new Bull("mail", url, { defaultJobOptions: { attempts: 3 } }); mail.add({ to }); module.exports = { mail };`,
+        "w.js": 'require("./q").mail.process(5, send); image.process(resize);',
+      },
+      String.raw`app --start 'node -e "new (require(\"bull\"))(\"mail\", process.env.REDIS_URL).add({\"to\":\"user{id}@example.com\"}, {\"attempts\":3}).then(() => process.exit())"' -- node w.js`,
+    ],
+    [
+      "Bull in NestJS",
+      {
+        "w.ts": `import { Process, Processor } from "@nestjs/bull";
+          @Processor("pay") export class Pay { @Process("charge") run() {} }`,
+      },
+      expect.stringContaining(String.raw`(\"pay\", process.env.REDIS_URL).add(\"charge\", {\"id\":\"{id}\"})`),
+    ],
+    [
+      "a script that needs a missing .env",
+      {
+        "package.json": manifest([], { start: "cross-env STAGE=dev node --env-file=.env w.mjs" }),
+        ".env.example": "SHOP_KEY=",
+        "w.mjs": `${BULLMQ} new Worker("q", run);`,
+      },
+      "app --bullmq q --env-defaults .env.example -- env STAGE=dev node w.mjs",
+    ],
+    [
+      "a service on localhost",
+      { "w.mjs": `${BULLMQ} new Worker("q", () => fetch(process.env.PAY_API_URL ?? "http://localhost:4000/v1"));` },
+      "app --bullmq q --env PAY_API_URL=http://pay-api.example/v1 -- node w.mjs",
+    ],
+    [
+      "variables that only the source names",
+      {
+        "w.mjs": `${BULLMQ} const { env } = process;
+          new Worker("q", run, connect(env.QUEUE_REDIS_URL, env.DB_HOST, env.SMTP_USER, env.APP_NAME ?? "a"));`,
+      },
+      "app --bullmq q --env 'QUEUE_REDIS_URL={url}' --env SMTP_USER=test -- node w.mjs",
     ],
     [
       "Celery",
@@ -103,6 +143,25 @@ test.each([
     [file]: file.endsWith(".prisma") ? 'provider = "postgresql"' : "",
   });
   expect(commands).toEqual([`app --tests 'npm run test:e2e' --postgres ${setup} --faults none -- npm start`]);
+});
+
+const API = { "app.js": "server.listen(port)", "test/client.js": 'module.exports = require("supertest")(app);' };
+
+test("tests without a write request are not listed", async () => {
+  const files = { ...API, "package.json": manifest(["pg"]), "test/a.js": 'require("./client").get("/");' };
+  expect(await listCommands(files)).toEqual([]);
+});
+
+test("tests behind a helper get commands that need no Docker", async () => {
+  const commands = await listCommands({
+    ...API,
+    "package.json": manifest(["pg", "jest"], { start: "docker compose up", test: "docker compose run app jest" }),
+    "db.js": "module.exports = new DataSource({ migrations })",
+    "test/a.js": 'require("./client").post("/orders");',
+  });
+  expect(commands).toEqual([
+    "app --tests 'npx jest test/a.js' --postgres 'npx typeorm migration:run -d db.js' --faults none -- node app.js",
+  ]);
 });
 
 test("sync code gets a template", async () => {
@@ -146,6 +205,16 @@ test("a scan writes nothing, runs no script and reaches no server", async () => 
   expect(stdout).toMatch(/in lock\.mjs\n.*--call 'withLock\(name, ttlMs, work\)'\n {2}Verified/);
   expect(stdout).toMatch(/in region-lock\.mjs\n.*\n {2}Not verified.*Set SHOP_REGION\./s);
   expect([exitCode, readdirSync(cwd), server.connections]).toEqual([0, before, 0]);
+});
+
+test("a lock that checks its settings gets those of .env.example", async () => {
+  const commands = await listCommands({
+    ".env.example": "SHOP_NAME=My shop\nOTHER=1",
+    "lock.mjs": `for (const name of ["SHOP_NAME", "PAY_URL"]) if (!process.env[name]) throw new Error("Set " + name); ${LOCK}`,
+  });
+  expect(commands).toEqual([
+    "SHOP_NAME='My shop' PAY_URL=https://service.example explore --lock ./lock.mjs --call 'withLock(name, ttlMs, work)'",
+  ]);
 });
 
 test("scan rejects a folder that does not exist", async () => {

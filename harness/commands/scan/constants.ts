@@ -177,7 +177,8 @@ export interface QueueValue {
   opts: unknown;
 }
 
-const makeQueue = ([name, opts]: readonly unknown[]): QueueValue => ({ isQueue: true, name, opts });
+/** In Bull, a URL may stand between the name and the options. */
+const makeQueue = ([name, ...rest]: readonly unknown[]): QueueValue => ({ isQueue: true, name, opts: rest.at(-1) });
 const isPrimitive = (value: unknown): boolean => typeof value === "string" || typeof value === "number";
 const isReturn = ({ type }: SyntaxNode): boolean => type === "ReturnStatement";
 

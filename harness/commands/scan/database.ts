@@ -10,8 +10,9 @@ const PYTHON_CLIENT = /^(import|from) (psycopg|asyncpg)|postgresql(\+\w+)?:\/\/|
 /** Matches a file that may reach the database, directly or through an ORM. */
 const USES_DATABASE =
   /["'](pg|postgres|pg-\w+|slonik|knex|kysely|(@nestjs\/)?(typeorm|sequelize)|drizzle-orm|@mikro-orm)\b|prisma/i;
-/** Matches migration scripts that do something other than apply the migrations. */
-const NOT_APPLYING = /creat|generat|make|new|down|undo|revert|roll|reset|drop|status|show|list|seed|^(pre|post)/i;
+/** Matches migration scripts that do something other than apply the migrations to the server that they are given. */
+const NOT_APPLYING =
+  /creat|generat|make|new|down|undo|revert|roll|reset|drop|status|show|list|seed|docker|^(pre|post)/i;
 
 /** The command with which each tool applies its migrations, by the name of its package. */
 const MIGRATORS = {
@@ -63,6 +64,11 @@ function findMigration({ manifest, schemas, sources }: Package): string | undefi
   if (script !== undefined) return `npm run ${shellLiteral(script)}`;
   const tool = Object.entries(MIGRATORS).find(([name]) => dependsOn(manifest, name))?.[1];
   if (tool !== undefined) return tool;
+  const dataSource = sources.find(({ text, isTest }) => !isTest && /new DataSource\(.*\bmigrations\b/s.test(text));
+  if (dataSource && !/(synchronize|migrationsRun): true/.test(dataSource.text)) {
+    const cli = dataSource.name.endsWith(".ts") ? "typeorm-ts-node-commonjs" : "typeorm";
+    return `npx ${cli} migration:run -d ${shellLiteral(dataSource.name)}`;
+  }
   if (sources.some(({ name }) => name === "manage.py")) return "python manage.py migrate";
   if (sources.some(({ name, text }) => name.endsWith("env.py") && text.includes("alembic")))
     return "alembic upgrade head";

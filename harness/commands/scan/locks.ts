@@ -1,9 +1,11 @@
 // Finds the modules that look like Redis locks, and lets the guarded probe of `explore --lock` find a call that works.
 import { basename } from "node:path";
+import { shellLiteral } from "../../core/config/option.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { probeModule } from "../module-probe.ts";
 import { isUnchangedExample } from "../templates/recognize.ts";
 import { isInstalled, JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
+import { findNamedDefaults } from "./variables.ts";
 
 /** Matches the ways to take a key in Redis: SET with NX, and the lock libraries. */
 const TAKES_KEY =
@@ -49,20 +51,43 @@ async function suggestLockTest(owner: Package, file: SourceFile, mayProbe: boole
   if (ADAPTER.test(file.text)) return lock;
   const advice = "This command looks for a working --call, or prints a wrapper to complete.";
   if (!mayProbe || !isInstalled(owner)) return { ...lock, notes: [advice] };
-  const { cannotLoad, description, suggestion } = await probeModule(file.path, {
-    lockOptions: {},
-    isVirtual: true,
-    commandToAdvise: "npx harness explore",
-    limits: PROBE_LIMITS,
-    cwd: owner.folder,
-  });
+  const { failure, suggestion, variables } = await probeLock(owner, file);
+  const settings = Object.entries(variables)
+    .map(([name, value]) => `${name}=${shellLiteral(value)} `)
+    .join("");
+  const notes = settings ? ["The module needs these example settings to load, in a replay and in CI too."] : [];
   if (suggestion && suggestion.problem === undefined)
     return {
       ...lock,
-      command: explore(suggestion.call),
+      command: settings + explore(suggestion.call),
       verified: "this call acquired and released a key in a Redis stub",
+      notes,
     };
-  const failure = cannotLoad ?? description?.refusal?.replace(/^--lock: /, "");
   const tried = suggestion && `Holdfast tried ${suggestion.call}, but ${suggestion.problem}.`;
-  return { ...lock, notes: [failure?.replaceAll(`${owner.folder}/`, "") ?? tried ?? [], advice].flat() };
+  const problem = failure?.replaceAll(`${owner.folder}/`, "") ?? tried;
+  return { ...lock, command: settings + lock.command, notes: [...notes, problem ?? [], advice].flat() };
+}
+
+/** A module may name only one missing variable at a time. */
+const MAX_LOADS = 6;
+
+/** Probes a module. If it does not load, tries again with values for the variables that its error names. */
+async function probeLock(owner: Package, file: SourceFile) {
+  const endMs = performance.now() + PROBE_LIMITS.totalMs;
+  let variables: Record<string, string> = {};
+  for (let loads = 1; ; loads += 1) {
+    const { cannotLoad, description, suggestion } = await probeModule(file.path, {
+      lockOptions: {},
+      isVirtual: true,
+      commandToAdvise: "npx harness explore",
+      limits: PROBE_LIMITS,
+      cwd: owner.folder,
+      variables,
+    });
+    const failure = cannotLoad ?? description?.refusal?.replace(/^--lock: /, "");
+    const named = findNamedDefaults(owner, failure ?? "");
+    if (Object.keys(named).every((name) => name in variables) || loads === MAX_LOADS || performance.now() > endMs)
+      return { failure, suggestion, variables };
+    variables = { ...variables, ...named };
+  }
 }

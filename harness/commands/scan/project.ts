@@ -20,6 +20,8 @@ export interface SourceFile {
 /** A folder with a package.json, or the scanned folder itself, with the files that no deeper package contains. */
 export interface Package {
   folder: string;
+  /** The scanned folder. */
+  root: string;
   manifest: Manifest;
   sources: SourceFile[];
   /** The paths of its SQL and Prisma files within the package. */
@@ -66,7 +68,13 @@ export function readPackages(root: string): Package[] {
       .filter(({ name }) => name !== "package.json" && !isSchema(name))
       .filter(({ path }) => tryOr(() => statSync(path).size, Infinity) <= MAX_SOURCE_BYTES)
       .map((file) => ({ ...file, text: readSource(file.path), isTest: TEST_FILE.test(relative(root, file.path)) }));
-    return { folder, manifest: readManifest(folder), sources, schemas: files.map(({ name }) => name).filter(isSchema) };
+    return {
+      folder,
+      root,
+      manifest: readManifest(folder),
+      sources,
+      schemas: files.map(({ name }) => name).filter(isSchema),
+    };
   });
 }
 

@@ -1,13 +1,13 @@
 // `harness scan`: what Holdfast can test in a project, and with which commands. It writes no file and starts no script.
 import { realpathSync } from "node:fs";
-import { join, relative } from "node:path";
+import { relative } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
-import { findEnvFiles, listFolder, readVariables } from "../../core/env-files.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { findApiTests } from "./api-tests.ts";
 import { findLocks } from "./locks.ts";
 import { ImportGraph, isInstalled, type Package, readPackages, type Suggestion } from "./project.ts";
 import { findSyncCode } from "./sync.ts";
+import { findMissingVariables } from "./variables.ts";
 import { findWorkers, QUEUE_NAMES } from "./workers.ts";
 
 export interface Scan {
@@ -59,34 +59,23 @@ const describeNothingFound = (sourceFiles: number): string =>
   `Nothing to test was found in ${formatCountWithNoun(sourceFiles, "source file")}. Holdfast looked for:
   a lock        a module that sets a Redis key with NX, or uses a lock library such as redlock
   a worker      ${QUEUE_NAMES.join(", ")}
-  API tests     supertest, inject, app.request, TestClient or BASE_URL, beside PostgreSQL or Redis
+  API tests     write requests with supertest, inject, app.request, TestClient or BASE_URL, beside PostgreSQL or Redis
   sync code     a library such as Yjs or Automerge, or a client with an outbox
 To test something else, see "Test your own code" in node_modules/holdfast/README.md.
 `;
 
-/** The variables that a run sets by itself. */
-const SET_BY_HOLDFAST = /^(PORT|NODE_ENV|DATABASE_URL|REDIS_(URL|HOST|PORT)|PG(HOST|PORT|USER|PASSWORD|DATABASE))$/;
 const MAX_NAMED_VARIABLES = 20;
 
 /** What the user must do before a package's commands can work. */
 function listPreparations(owner: Package, root: string): string[] {
   const place = relative(root, owner.folder);
   const install = isInstalled(owner) ? [] : [`Install the dependencies${place && ` of ${place}`}, and scan again.`];
-  const [template] = [owner.folder, root].flatMap((folder) =>
-    listFolder(folder).flatMap(({ name }) =>
-      /^\.?env[.-](example|sample|template)$/.test(name) ? join(folder, name) : [],
-    ),
-  );
-  if (template === undefined) return install;
-  const loaded = findEnvFiles(owner.folder).flatMap(({ isLoaded, variables }) => (isLoaded ? [variables] : []));
-  const missing = Object.keys(readVariables(template)).filter(
-    (name) => !SET_BY_HOLDFAST.test(name) && ![process.env, ...loaded].some((variables) => name in variables),
-  );
-  if (missing.length === 0) return install;
-  const rest = missing.length > MAX_NAMED_VARIABLES ? `, and ${missing.length - MAX_NAMED_VARIABLES} more` : "";
-  const names = missing.slice(0, MAX_NAMED_VARIABLES).join(", ") + rest;
+  const { template = "", names } = findMissingVariables(owner) ?? {};
+  if (names === undefined) return install;
+  const rest = names.length > MAX_NAMED_VARIABLES ? `, and ${names.length - MAX_NAMED_VARIABLES} more` : "";
+  const list = names.slice(0, MAX_NAMED_VARIABLES).join(", ") + rest;
   return [
     ...install,
-    `These variables of ${relative(root, template)} are not set: ${names}. Give them test values, in the environment or in .env.`,
+    `These variables of ${relative(root, template)} are not set: ${list}. harness app takes their values from that file with --env-defaults.`,
   ];
 }

@@ -17,8 +17,9 @@ export interface StartCommand {
   loads?: ReadonlySet<string>;
 }
 
-/** A watcher restarts its program after a crash, and when a test writes files. */
-const WATCHER = /\b(nodemon|ts-node-dev|tsnd|watch|hot)\b/;
+/** A watcher or process manager restarts its program after a crash. A watcher also does so when a test writes files. */
+const WATCHER = /\b(nodemon|ts-node-dev|tsnd|watch|hot|pm2|forever)\b/;
+const ENV_FILE_FLAG = /--env-file[= ](\S+)/g;
 const OTHER_PURPOSE = /test|lint|format|build|migrat|seed|debug|^(pre|post)|^db:/i;
 const OUTPUT_FOLDER = /^(dist|build|lib|out)\//;
 
@@ -57,15 +58,19 @@ export function findStartCommand(
 function listScripts(owner: Package): (StartCommand & { name: string; entry: SourceFile | undefined })[] {
   const { scripts } = owner.manifest;
   return Object.entries(scripts)
-    .filter(([name]) => !OTHER_PURPOSE.test(name))
+    .filter(([name, script]) => !OTHER_PURPOSE.test(name) && !/\bdocker\b/.test(script))
     .flatMap(([name, script]) => {
       const named = findNamedFile(script, owner);
       const entry = named === undefined ? undefined : findSource(named, owner);
       const isCompiled = entry !== undefined && entry.name !== named && OUTPUT_FOLDER.test(named!);
       const build = isCompiled && scripts.build !== undefined ? "npm run build" : undefined;
-      if (!WATCHER.test(script))
+      // Node exits if the file of `--env-file` is missing.
+      const runnable = script.replace(ENV_FILE_FLAG, (flag, file) =>
+        existsSync(join(owner.folder, file)) ? flag : "",
+      );
+      if (!WATCHER.test(script) && runnable === script)
         return { name, entry, owner, build, line: name === "start" ? "npm start" : `npm run ${shellLiteral(name)}` };
-      return entry ? { name, entry, owner, build: undefined, line: formatRun(entry, owner, script) } : [];
+      return entry ? { name, entry, owner, build: undefined, line: formatRun(entry, owner, runnable) } : [];
     });
 }
 
@@ -88,7 +93,7 @@ function findSource(named: string, { sources }: Package): SourceFile | undefined
     .find(Boolean);
 }
 
-/** The command that runs a source file once, with the runtime and the `.env` file of the script that watches it. */
+/** The command that runs a source file once, with the runtime, the variables and the `.env` file of the script that watches it. */
 function formatRun({ name }: SourceFile, { folder, manifest }: Package, script = ""): string {
   const file = shellLiteral(name);
   if (/\bbun\b/.test(script)) return `bun ${file}`;
@@ -99,5 +104,6 @@ function formatRun({ name }: SourceFile, { folder, manifest }: Package, script =
     : isInstalled("ts-node") && !isInstalled("tsx")
       ? "npx ts-node --transpile-only"
       : "npx tsx";
-  return [runner, ...flags, file].join(" ");
+  const variables = script.match(/(?<=^|\s)[A-Z_]+=[\w./:-]+(?=\s)/g) ?? [];
+  return [...(variables.length > 0 ? ["env", ...variables] : []), runner, ...flags, file].join(" ");
 }

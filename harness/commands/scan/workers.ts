@@ -1,14 +1,14 @@
 // Suggests the worker test for each queue worker.
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
-import { type BullmqWorker, findBullmqWorkers } from "./bullmq.ts";
 import { findDatabaseSetup } from "./database.ts";
 import { type ImportGraph, JAVASCRIPT, listImportedFiles, type Package, type Suggestion } from "./project.ts";
+import { findQueueWorkers, type QueueWorker } from "./queues.ts";
 import { findStartCommand, formatAppCommand } from "./start-command.ts";
+import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
-/** The queues whose jobs Holdfast cannot add itself. Each pattern matches a file that defines a worker. */
+/** The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a worker. */
 const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string) => string }[] = [
-  { name: "Bull", pattern: /\.process\(|@Process\(/ },
   { name: "pg-boss", pattern: /\.work[(<]/ },
   { name: "bee-queue", pattern: /\.process\(/ },
   { name: "Celery", pattern: /= *Celery\(/, start: (module) => `celery -A ${module} worker` },
@@ -16,49 +16,88 @@ const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: s
   { name: "Sidekiq", pattern: /include Sidekiq::(Job|Worker)/, start: () => "bundle exec sidekiq" },
 ];
 
-export const QUEUE_NAMES: readonly string[] = ["BullMQ", ...OTHER_QUEUES.map(({ name }) => name)];
+export const QUEUE_NAMES: readonly string[] = ["BullMQ", "Bull", ...OTHER_QUEUES.map(({ name }) => name)];
 
 export function findWorkers(packages: readonly Package[], graph: ImportGraph): Suggestion[] {
-  const workers = findBullmqWorkers(packages)
+  const workers = findQueueWorkers(packages)
     .sort((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
     .filter(({ queue }, at, all) => all.findIndex((other) => other.queue === queue) === at);
   return [
-    ...workers.map((worker) => suggestBullmqTest(worker, packages, graph)),
+    ...workers.map((worker) => suggestWorkerTest(worker, packages, graph)),
     ...packages.flatMap((owner) => findOtherWorkers(owner, packages, graph)),
   ];
 }
 
-function suggestBullmqTest(worker: BullmqWorker, packages: readonly Package[], graph: ImportGraph): Suggestion {
-  const { file, queue } = worker;
+function suggestWorkerTest(worker: QueueWorker, packages: readonly Package[], graph: ImportGraph): Suggestion {
+  const { library, file, queue } = worker;
   const start = findStartCommand(worker.owner, graph, { file, packages });
   const database = findDatabaseSetup(start.owner, start.loads);
-  const imported = listImportedFiles(file.path);
-  // The handler is in the worker's file, or in a file that it imports.
-  const handler = [file.text, ...imported.map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ?? file.text;
-  const jobName = worker.jobName ?? DISPATCH.exec(handler)?.[1];
-  const data = { ...Object.fromEntries(listDataFields(handler).map((key) => [key])), ...Object(worker.data) };
-  const { attempts, backoff } = worker.options;
+  const job = queue === undefined ? undefined : guessJob(worker, queue);
   const flags: CommandLineFlags = {
-    bullmq: queue ?? "QUEUE",
-    jobName: jobName === queue ? undefined : jobName,
-    data: Object.keys(data).length > 0 ? JSON.stringify(data, fillIn) : undefined,
-    jobOptions: typeof attempts === "number" ? JSON.stringify({ attempts, backoff: keepKnown(backoff) }) : undefined,
+    ...(job && (library === "Bull" ? { start: formatBullProducer(job) } : listBullmqFlags(job))),
     postgres: database?.setup,
+    envDefaults: findEnvDefaults(start.owner),
+    env: listTestSettings(start.owner, start.loads, graph.listLoadedFiles(file.path)),
   };
+  const rows = database ? " If the job reads rows, add them in --postgres." : "";
   return {
-    title: queue === undefined ? "A BullMQ worker" : `A BullMQ worker of the queue ${queue}`,
+    title: `A ${library} worker${job ? ` of the queue ${queue}` : ""}`,
     file,
     owner: start.owner,
     command: formatAppCommand(formatRerunCommand("app", flags), start),
     notes: [
-      ...(queue === undefined ? ["Replace QUEUE: the queue's name is computed at run time."] : []),
-      ...(flags.data
-        ? [`Check the values in --data.${database ? " If the job reads rows, add them in --postgres." : ""}`]
+      ...(job
+        ? []
+        : [
+            "The queue's name is computed at run time. This command starts the worker, and prints a test for its queues.",
+          ]),
+      ...(job?.data ? [`Check the values in ${flags.data ? "--data" : "--start"}.${rows}`] : []),
+      ...(job && !job.options
+        ? [
+            `The producer's retry options were not found. Add them ${flags.bullmq ? "with --job-options" : "in --start"}.`,
+          ]
         : []),
-      ...(flags.jobOptions ? [] : ["The producer's retry options were not found. Add them with --job-options."]),
       ...(database?.notes ?? []),
     ],
   };
+}
+
+/** A job for a test. Its data and options are JSON. */
+interface Job {
+  queue: string;
+  name: string | undefined;
+  data: string | undefined;
+  options: string | undefined;
+}
+
+function guessJob({ file, jobName, data: sent, options: { attempts, backoff } }: QueueWorker, queue: string): Job {
+  // The handler is in the worker's file, or in a file that it imports.
+  const handler =
+    [file.text, ...listImportedFiles(file.path).map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ??
+    file.text;
+  const data = { ...Object.fromEntries(listDataFields(handler).map((key) => [key])), ...Object(sent) };
+  return {
+    queue,
+    name: jobName ?? DISPATCH.exec(handler)?.[1],
+    data: Object.keys(data).length > 0 ? JSON.stringify(data, fillIn) : undefined,
+    options: typeof attempts === "number" ? JSON.stringify({ attempts, backoff: keepKnown(backoff) }) : undefined,
+  };
+}
+
+const listBullmqFlags = ({ queue, name, data, options }: Job): CommandLineFlags => ({
+  bullmq: queue,
+  jobName: name === queue ? undefined : name,
+  data,
+  jobOptions: options,
+});
+
+/** A command that adds the job with the project's own copy of Bull. */
+function formatBullProducer({ queue, name, data = '{"id":"{id}"}', options }: Job): string {
+  // `--start` runs once for each job only if it contains `{id}`.
+  const numbered = data.includes("{id}") ? data : JSON.stringify({ ...JSON.parse(data), id: "{id}" });
+  const given = [name && JSON.stringify(name), numbered, options].filter(Boolean).join(", ");
+  const script = `new (require("bull"))(${JSON.stringify(queue)}, process.env.REDIS_URL).add(${given}).then(() => process.exit())`;
+  return `node -e "${script.replace(/["$`\\]/g, "\\$&")}"`;
 }
 
 /** Matches the first job name that a handler tests for. */
@@ -102,7 +141,11 @@ function findOtherWorkers(owner: Package, packages: readonly Package[], graph: I
     const module = file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
     const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module) };
     const database = findDatabaseSetup(start.owner);
-    const command = formatRerunCommand("app", { start: "ADD-JOB {id}", postgres: database?.setup });
+    const command = formatRerunCommand("app", {
+      start: "ADD-JOB {id}",
+      postgres: database?.setup,
+      envDefaults: findEnvDefaults(start.owner),
+    });
     return {
       title: `A ${name} worker`,
       file,

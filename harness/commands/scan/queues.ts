@@ -1,11 +1,13 @@
-// Reads from the source which BullMQ queues a project's workers serve, and how its producers add jobs to them.
+// Reads from the source which BullMQ or Bull queues a project's workers serve, and how its producers add jobs to them.
 
 import { readSource } from "../../lock/call/imports.ts";
+import { dependsOn } from "../manifest.ts";
 import { Constants, type QueueValue, type Scope } from "./constants.ts";
 import { JAVASCRIPT, listImportedFiles, type Package, type SourceFile } from "./project.ts";
 import { isFunction, nameOf, type SyntaxNode } from "./syntax.ts";
 
-export interface BullmqWorker {
+export interface QueueWorker {
+  library: "BullMQ" | "Bull";
   file: SourceFile;
   owner: Package;
   /** Undefined if the name is computed at run time. */
@@ -24,7 +26,7 @@ interface Call {
   values: unknown[];
 }
 
-export function findBullmqWorkers(packages: readonly Package[]): BullmqWorker[] {
+export function findQueueWorkers(packages: readonly Package[]): QueueWorker[] {
   const sources = packages.flatMap(({ sources }) => sources).filter((one) => !one.isTest && JAVASCRIPT.test(one.name));
   const constants = new Constants();
 
@@ -57,27 +59,47 @@ export function findBullmqWorkers(packages: readonly Package[]): BullmqWorker[] 
       );
   }
 
-  const importsBullmq = (text: string): boolean => /["'](@nestjs\/)?bullmq["']/.test(text);
+  const importsLibrary = (text: string): boolean => /["'](@nestjs\/)?bull(mq)?["']/.test(text);
   // A project may export BullMQ's classes again from a file of its own.
   const users = sources.filter(
     ({ path, text }) =>
-      importsBullmq(text) ||
+      importsLibrary(text) ||
       (/\bnew (Worker|Queue)\b/.test(text) &&
         !text.includes("worker_threads") &&
-        listImportedFiles(path).map(readSource).some(importsBullmq)),
+        listImportedFiles(path).map(readSource).some(importsLibrary)),
   );
-  const workers = [...listCalls(users, "Worker"), ...listCalls(users, "Processor")];
+  const findOwner = (file: SourceFile): Package => packages.find(({ sources }) => sources.includes(file))!;
+  const workers: (Pick<QueueWorker, "library" | "file"> & { name: unknown; handled?: string | undefined })[] = [
+    ...[...listCalls(users, "Worker"), ...listCalls(users, "Processor")].map(({ file, values: [name] }) =>
+      /["']@nestjs\/bull["']/.test(file.text)
+        ? { library: "Bull" as const, file, name, handled: asText(listCalls([file], "Process")[0]?.values[0]) }
+        : { library: "BullMQ" as const, file, name },
+    ),
+    // In Bull, the queue is also the worker: `queue.process([jobName], [concurrency], handler)`.
+    ...listCalls(
+      sources.filter((file) => dependsOn(findOwner(file).manifest, "bull")),
+      "process",
+    ).flatMap(({ file, callee, scope, values }) => {
+      const name = constants.evaluate(callee.object, scope);
+      const handled = values.length > 1 ? asText(values[0]) : undefined;
+      return Object(name).isQueue || /queue/i.test(nameOf(callee.object) ?? "")
+        ? [{ library: "Bull" as const, file, name, handled }]
+        : [];
+    }),
+  ];
   if (workers.length === 0) return [];
   const producers = listCalls(
-    sources.filter(({ text }) => /queue/i.test(text)),
+    sources.filter(({ text }) => /queue|bull/i.test(text)),
     "add",
   ).flatMap(({ callee, scope, values }) => {
     const queue = Object(constants.evaluate(callee.object, scope)) as Partial<QueueValue>;
-    return queue.isQueue ? [{ queue, values }] : [];
+    // Bull's jobs need no name.
+    const isNamed = values.length > 1 && typeof values[0] !== "object" && !("attempts" in Object(values[1]));
+    return queue.isQueue ? [{ queue, values: isNamed ? values : [undefined, ...values] }] : [];
   });
   // A queue's own options come from `new Queue(name, options)` or NestJS's `registerQueue({ name })`.
   const settings = [
-    ...listCalls(users, "Queue").map(({ values: [name, options] }) => ({ ...Object(options), name })),
+    ...listCalls(users, "Queue").map(({ values }) => ({ ...Object(values.slice(1).at(-1)), name: values[0] })),
     ...listCalls(users, "registerQueue").flatMap(({ values }) => values.map(Object)),
   ];
   // NestJS's `forRoot` has the options of all queues, often inside a factory.
@@ -90,20 +112,23 @@ export function findBullmqWorkers(packages: readonly Package[]): BullmqWorker[] 
         .map(([node]) => constants.evaluate(node.value, { file: path })),
     );
 
-  return workers.map(({ file, values: [first] }) => {
+  return workers.map(({ library, file, name: first, handled }) => {
     const queue = asText(first) ?? asText(Object(first).name);
-    const producer = queue === undefined ? undefined : producers.find((one) => one.queue.name === queue);
+    const producer = producers.find(
+      (one) => queue !== undefined && one.queue.name === queue && [undefined, "*", one.values[0]].includes(handled),
+    );
     const [name, data, given] = producer?.values ?? [];
     const options = producer && producer.values.length < 3 ? {} : (given as object | undefined);
     const own = [producer?.queue.opts, ...settings.filter((one) => queue !== undefined && one.name === queue)];
     const defaults = [...own.map((one) => Object(one).defaultJobOptions), ...sharedOptions].find(Boolean);
     return {
+      library,
       file,
-      owner: packages.find(({ sources }) => sources.includes(file))!,
+      owner: findOwner(file),
       queue,
-      jobName: asText(name),
+      jobName: asText(name) ?? handled,
       data,
-      // If a producer's options are known and name no attempts, its job gets BullMQ's default of one.
+      // If a producer's options are known and name no attempts, its job gets the default of one.
       options: { ...(options && { attempts: 1 }), ...Object(defaults), ...Object(options) },
     };
   });
