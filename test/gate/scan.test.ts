@@ -121,6 +121,15 @@ describe("a worker", () => {
       "app --bullmq q --env 'QUEUE_REDIS_URL={url}' --env SMTP_USER=test -- node w.mjs",
     ],
     [
+      "no script, beside a larger program",
+      {
+        "mail.mjs": `${BULLMQ} new Worker("q", run);`,
+        "start.mjs": 'import "./mail.mjs";',
+        "verify.mjs": 'import "./start.mjs";',
+      },
+      "app --bullmq q -- node start.mjs",
+    ],
+    [
       "Celery",
       { "shop/tasks.py": 'app = Celery("shop")' },
       "app --start 'ADD-JOB {id}' -- celery -A shop.tasks worker",

@@ -21,6 +21,9 @@ export interface StartCommand {
 const WATCHER = /\b(nodemon|ts-node-dev|tsnd|watch|hot|pm2|forever)\b/;
 const ENV_FILE_FLAG = /--env-file[= ](\S+)/g;
 const OTHER_PURPOSE = /test|lint|format|build|migrat|seed|debug|^(pre|post)|^db:/i;
+/** A maintenance script may load more of the project than its entry point does. */
+const isEntryName = ({ name }: SourceFile): boolean =>
+  /start|main|index|server|app\b|worker|consumer/i.test(posix.basename(name));
 const OUTPUT_FOLDER = /^(dist|build|lib|out)\//;
 
 export const formatAppCommand = (harness: string, { line, build }: StartCommand): string =>
@@ -51,7 +54,7 @@ export function findStartCommand(
     .filter(({ name, text, isTest }) => !isTest && JAVASCRIPT.test(name) && (worker || /\.listen\(/.test(text)))
     .map((file) => ({ file, loads: graph.listLoadedFiles(file.path) }))
     .filter(({ loads }) => !worker || loads.has(worker.file.path))
-    .sort((a, b) => b.loads.size - a.loads.size);
+    .sort((a, b) => Number(isEntryName(b.file)) - Number(isEntryName(a.file)) || b.loads.size - a.loads.size);
   return entry ? { owner, line: formatRun(entry.file, owner), loads: entry.loads } : { owner, line: "START-COMMAND" };
 }
 
