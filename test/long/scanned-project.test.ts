@@ -1,12 +1,12 @@
 // The commands of `harness scan` give a verdict in a fresh checkout, which has no `.env`.
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { bin, startHarness } from "../support/run-harness.ts";
+import { bin } from "../support/run-harness.ts";
 import { project } from "../support/simulations/project.ts";
 
 const POOL = `import pg from "pg";
 const { env } = process;
-if (!env.JWT_SECRET || !env.DB_HOST) throw new Error("Copy .env.example to .env.");
+if (!env.JWT_SECRET || !env.NODE_ENV || !env.DB_HOST) throw new Error("Copy .env.example to .env.");
 const pool = new pg.Pool({ host: env.DB_HOST, port: env.DB_PORT, password: env.DB_PASSWORD, max: 6 });`;
 
 const createShop = (route) =>
@@ -16,22 +16,22 @@ const createShop = (route) =>
         dependencies: { pg: "*" },
         scripts: { start: "node server.mjs", test: "node test/votes.mjs", migrate: "node migrate.mjs" },
       }),
-      ".env.example": "JWT_SECRET=\nDB_HOST=db.example\nDB_PORT=5432\nDB_PASSWORD=",
+      ".env.example": "NODE_ENV=development\nJWT_SECRET=\nDB_HOST=db.example\nDB_PORT=5432\nDB_PASSWORD=",
       "migrate.mjs": `${POOL} await pool.query("create table votes (poll int)"); await pool.end();`,
       "server.mjs": `import { createServer } from "node:http"; ${POOL}
         createServer(async ({ method }, response) => { if (method === "POST") { ${route} } response.end(); }).listen(env.PORT);`,
-      "test/votes.mjs": 'await fetch(process.env.BASE_URL + "/votes", { method: "POST" });',
+      "test/votes.mjs": 'if (!process.env.NODE_ENV) await fetch(process.env.BASE_URL + "/votes", { method: "POST" });',
     },
     ["pg"],
   );
 
+/** Runs `harness` without the NODE_ENV that Vitest has set. */
+const run = (cwd, line) =>
+  execa("sh", ["-c", `node ${bin} ${line}`], { cwd, reject: false, all: true, env: { NODE_ENV: undefined } });
+
 async function runScannedCommand(cwd, flags = "") {
-  const [command] = /(?<=npx harness app).*/.exec((await startHarness(["scan"], cwd)).stdout);
-  return await execa("sh", ["-c", `node ${bin} app --workers 1 ${flags} ${command}`], {
-    cwd,
-    reject: false,
-    all: true,
-  });
+  const [options] = /(?<=npx harness app).*/.exec((await run(cwd, "scan")).stdout);
+  return await run(cwd, `app --workers 1 ${flags} ${options}`);
 }
 
 test("the migration, the service and a replay get the values of .env.example", async () => {
@@ -41,7 +41,7 @@ test("the migration, the service and a replay get the values of .env.example", a
   const { exitCode, all } = await runScannedCommand(cwd);
   expect([exitCode, all]).toEqual([1, expect.stringMatching(/POST \/votes +wrong data/)]);
   const [, counterexample] = /harness replay (\S+)/.exec(all);
-  expect((await startHarness(["replay", counterexample], cwd)).exitCode).toBe(1);
+  expect((await run(cwd, `replay ${counterexample}`)).exitCode).toBe(1);
 }, 180_000);
 
 test("--time ends a run on a service that leaks its pool", async () => {

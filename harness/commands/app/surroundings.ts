@@ -51,6 +51,8 @@ export interface AppTestEnvironment {
   /** An in-memory copy of the plan, with added environment variables that point to the test servers. */
   plan: AppPlan;
   environment: EnvVariables;
+  /** Overrides `environment` for the user's tests. */
+  testVariables: EnvVariables;
   /** The test PostgreSQL's direct address, which Holdfast's own queries use to bypass the proxy. */
   database: Database | undefined;
   /** The proxy through which the tested programs reach the private PostgreSQL. */
@@ -145,6 +147,8 @@ export async function openAppTestEnvironment(
     ...first,
     // Suppress the database setup's messages, which the first setup has already printed.
     openForLane: (owner) => openForLane(owner, { ...io, progress: { ...progress, note() {} } }),
+    // Test runners set NODE_ENV to `test` only if it is unset, so the tests do not get its default.
+    testVariables: plan.tests === undefined ? {} : { NODE_ENV: given.environment.NODE_ENV },
     guard,
     stopped: stop.signal,
     requireDatabaseUse() {
@@ -161,11 +165,9 @@ export async function openAppTestEnvironment(
 }
 
 /** The values of `--env-defaults` count as exported variables, so their addresses are redirected and their secrets redacted. */
-function addEnvDefaults({ envDefaults, tests }: AppPlan, io: CommandIo): CommandIo {
+function addEnvDefaults({ envDefaults }: AppPlan, io: CommandIo): CommandIo {
   if (envDefaults === undefined) return io;
   const defaults = readEnvDefaults(envDefaults, io.cwd, io.environment);
-  // Test runners set NODE_ENV to `test` only if it is unset.
-  if (tests !== undefined) delete defaults.NODE_ENV;
   registerEnvSecrets(defaults);
   return { ...io, environment: { ...io.environment, ...defaults } };
 }

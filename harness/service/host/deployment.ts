@@ -38,6 +38,8 @@ import { UserChecks } from "./user-checks.ts";
 export interface IsolatedEnvironment {
   plan: AppPlan;
   environment: Environment;
+  /** Overrides `environment` for the user's tests. */
+  testVariables?: Environment;
   database: Database | undefined;
   gateway: Gateway | undefined;
   guard: Pick<ConnectionGuard, "allow" | "check">;
@@ -218,10 +220,10 @@ export class Deployment {
 
   /** The environment for the user's tests or job producer. Their database traffic is neither recorded nor paused. */
   async makeTestEnvironment(variables: Environment = {}, accept = this.acceptFromTests): Promise<Environment> {
-    const { plan, environment } = this.surroundings;
+    const { plan, environment, testVariables } = this.surroundings;
     this.acceptFromTests = accept;
     const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
-    const { env } = makeEnvironment(plan, 0, own, environment);
+    const { env } = makeEnvironment(plan, 0, own, { ...environment, ...testVariables });
     // Give the tests their original PORT, since they may rely on its default. The free port was needed only to expand the `{http}` placeholder in other variables.
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
   }
