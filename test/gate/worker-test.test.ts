@@ -34,6 +34,7 @@ test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', 
   expect(text).toContain("reply is lost repeated (once is not guaranteed)");
   expect(text).toContain("PASSED The job was repeated in 1 of 2 situations, but only where once is not guaranteed.");
   expect(text).toContain("Otherwise it took effect once, if your producer sets 3 attempts");
+  expect(text).toContain("It is lost if refusals outlast its retries.");
   expect(text).toContain("Plain SMTP does not recognize a repeated mail");
 });
 

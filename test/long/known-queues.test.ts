@@ -51,6 +51,15 @@ test("a follow-up job that is added twice needs a jobId, and then passes", async
   expect([broken.exitCode, fixed.exitCode], fixed.text).toEqual([1, 0]);
 });
 
+test.each([
+  ["abrupt", 1, true],
+  ["stops", 0, false],
+])("the pg-boss worker '%s' under SIGTERM", { timeout: 900_000 }, async (form, code, isAdvised) => {
+  const options = ["--start", `node boss.mjs ${form} {id}`, "--postgres", "empty", "--only-faults", "worker-terminate"];
+  const { exitCode, text } = await runWorkerTest(options, `node boss.mjs ${form}`);
+  expect([exitCode, text.includes("Stop pg-boss")], text).toEqual([code, isAdvised]);
+});
+
 test("a job that outlasts its lock is blamed on the TTL", async () => {
   const { exitCode, text } = await run("outlastsLock", "redeliver");
   expect(text).toMatch(/had expired\. Its TTL is 1 s/);

@@ -11,6 +11,11 @@ const POSTPONE =
 const RELEASE_ON_FAILURE = "Release the job's lock or claim when its call fails, so that a retry can take it.";
 const FAIL_WITH_CALL =
   "Throw when the call fails, and await it, so that the queue retries the job. fetch and some SDKs only return the error.";
+const ADD_RETRIES =
+  'Add the job with `attempts` and `backoff` that outlast an outage. { attempts: 10, backoff: { type: "exponential", delay: 1000 } } covers 8 minutes.';
+/** Before version 10, `stop` resolves while jobs still run. */
+const STOP_PG_BOSS =
+  'Stop pg-boss, which finishes its job, and then exit: boss.once("stopped", () => process.exit()); process.once("SIGTERM", () => boss.stop()).';
 /** `close` alone leaves the process running if it has another connection or a server. */
 const CLOSE_THEN_EXIT =
   'Close every worker, which finishes its job, and then exit: process.once("SIGTERM", () => worker.close().then(() => process.exit())). In NestJS, call app.enableShutdownHooks().';
@@ -49,7 +54,7 @@ const isBull = (library: string): boolean => library.startsWith("Bull");
 export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries: boolean): string | undefined {
   const { state } = step.ending ?? {};
   const isBlocked = findBlockingWrite(step) !== undefined;
-  if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? "Add the job with `attempts` and `backoff`.";
+  if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? ADD_RETRIES;
   if (state === "failed") return isBlocked ? RELEASE_ON_FAILURE : undefined;
   if (isBlocked && state !== "completed") return MARK_AFTERWARDS;
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
@@ -69,6 +74,6 @@ export function adviseOnCrash(step: FailedStep, library: string): string | undef
 
 /** A worker that is closed properly finishes its job, so only a job that outlived its worker shows that it was not. */
 export function adviseOnShutdown(step: FailedStep, library: string): string | undefined {
-  if (!isBull(library)) return undefined;
-  return step.wasAcknowledged ? adviseOnCrash(step, library) : CLOSE_THEN_EXIT;
+  const shutDown = isBull(library) ? CLOSE_THEN_EXIT : library === "pg-boss" ? STOP_PG_BOSS : undefined;
+  return shutDown && step.wasAcknowledged ? adviseOnCrash(step, library) : shutDown;
 }
