@@ -83,6 +83,16 @@ test("a pass that needs an unknown host's keys has no tick", async () => {
   expect(text).not.toMatch(/✓ once|Assumed/);
 });
 
+test.each([
+  ["sameFee", "second-job", "if two jobs need only one POST api.resend.com/emails, whose key they share."],
+  ["refunds", "provider-error", "its extra POST api.stripe.com/*/refunds is harmless."],
+])("the pass of %s states what only its author can judge", async (handler, fault, condition) => {
+  const { exitCode, text } = await runOrders(handler, fault, false);
+  expect(exitCode, text).toBe(0);
+  expect(text.split("PASSED")[1]).toContain(condition);
+  expect(text).not.toContain("✓ once");
+});
+
 test("a finding of two jobs can be replayed", async () => {
   const { folder } = await runOrders("total", "second-job", false);
   const replay = await startHarness(

@@ -104,7 +104,7 @@ function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPl
   const row = { fault: "second-job", situation: `a different job runs at ${where}` };
   if (verdict === "violated") return { ...row, state: "failed", outcome: harm ?? "wrong result" };
   if (obstacle) return { ...row, state: "not applicable", outcome: obstacle };
-  return { ...row, ...(verdict === "held" ? ONCE : NOT_TESTED) };
+  return verdict === "held" ? { ...row, ...ONCE, ...collectConditions([jobPair ?? {}]) } : { ...row, ...NOT_TESTED };
 }
 
 function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {

@@ -237,6 +237,7 @@ async function failCall(
   const { testbed, recording } = job;
   const { fault, lasts } = provider.planned;
   testbed.onCall = (call) => provider.answer(call);
+  testbed.unusualCalls.clear();
   await runUntilFault(staging, () => provider.lastFaultMs > 0);
   const { hit } = provider;
   const isScheduled = ({ keys }: Snapshot) =>
@@ -250,8 +251,15 @@ async function failCall(
   if (hit) await runWorkers(job, { mustWait });
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
+  // Such a call may be an alert, or may undo the job's work, as a refund does. Only the author knows.
+  const assumed = [...testbed.unusualCalls].map((call) => `its extra ${call} is harmless`);
   const tester = new CrashPointTester(job, judge.forEffectsOf(recording), () => (fault === "lost reply" ? [hit] : []));
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
+  if ("obstacle" in steps) return steps;
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
-  return fault === "lost reply" || "obstacle" in steps ? steps : steps.map((step) => ({ ...step, refusal }));
+  return steps.map((step) => ({
+    ...step,
+    ...(fault !== "lost reply" && { refusal }),
+    ...(assumed.length > 0 && { conditions: [...(step.conditions ?? []), ...assumed] }),
+  }));
 }

@@ -72,6 +72,8 @@ export class CrashTestbed {
   isPostponed: (job: KnownJob) => boolean = () => false;
   /** Decides what a stub does with an outside call. */
   onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  /** The calls since the last provider fault began that the job does not make without a fault. */
+  readonly unusualCalls = new Set<string>();
   private readonly database: Database | undefined;
   /** The query of `--effect-sql` or the command of `--effect-command`. */
   private effectList: EffectList | undefined;
@@ -97,7 +99,10 @@ export class CrashTestbed {
     const { effects, traffic } = this.deployment;
     const { identity, call, providerKey } = effect;
     // Calls that the job does not normally make, such as an alert about a failure, are not its effects.
-    if (!this.job!.calls.some((usual) => isSameRoute(usual, identity))) return undefined;
+    if (!this.job!.calls.some((usual) => isSameRoute(usual, identity))) {
+      this.unusualCalls.add(identity);
+      return undefined;
+    }
     const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
     const fault = await this.onCall?.(effect);
     if (fault === "error" || fault === "rate limit") {

@@ -14,6 +14,8 @@ export interface JobPairOutcome {
   harm?: string;
   /** Why a second job proves nothing. */
   obstacle?: string;
+  /** What must be true for the two jobs to have taken effect once each. */
+  conditions?: string[];
   /** Whether one worker was seen with both jobs. Undefined if none was offered both. */
   hasSharedWorker?: boolean;
 }
@@ -97,10 +99,15 @@ export class JobPairTester {
     return this.hasFailed || (task.trial.mode === "jobs-in-one-worker" && isBlocked);
   }
 
-  noteOutcome(task: SearchTask, { run }: JudgedRun): void {
+  noteOutcome(task: SearchTask, { run, ruling }: JudgedRun): void {
     const { mode } = task.trial;
     const { isSecondQueued, isSecondTaken = false } = run.outcome?.overlap ?? {};
     const wasPaused = run.struck.length > 0;
+    // Equal calls with one key may be one piece of work, such as creating a customer, or the key may be too coarse. Only the author knows.
+    if (mode === "consecutive-jobs")
+      this.outcome.conditions = run.outcome?.deduplicatedCalls
+        ?.filter((call) => !ruling?.nearest.baseline.deduplicatedCalls?.includes(call))
+        .map((call) => `two jobs need only one ${call}, whose key they share`);
     if (mode === "overlapping-jobs" && wasPaused) this.outcome.steps += 1;
     if (mode !== "jobs-in-one-worker" || (task.faults.length > 0 && !wasPaused)) return;
     this.outcome.hasSharedWorker ||= isSecondTaken;

@@ -38,7 +38,8 @@ export function adviseOnCallInFlight(name: string): string {
   const [call, known] = [parseCallName(name), lookUp(name)];
   if (!call) return `${PLAIN_SMTP}, so only a provider with idempotency keys can prevent that, such as Resend.`;
   if (!known) return `An idempotency key prevents that, if ${call.host} honours one.`;
-  return known.keyAdvice ?? `${known.provider} has no idempotency key for this call, so no worker can prevent that.`;
+  if (known.keyAdvice) return `${known.keyAdvice} Keep it the same in each attempt.`;
+  return `${known.provider} has no idempotency key for this call, so no worker can prevent that.`;
 }
 
 /** The line that exempts a POST which only reads. Empty if the calls are known to send something. */

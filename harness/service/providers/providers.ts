@@ -109,7 +109,7 @@ export const PROVIDERS: readonly Provider[] = [
       },
       {
         read: ({ headers }) => headers["idempotency-key"],
-        advice: "Send an Idempotency-Key header that names the work. The key that Stripe's SDK adds is random.",
+        advice: "Stripe's SDK adds a random key, so send an Idempotency-Key header that names the work.",
         followsStripe: true,
         rejectChange: rejectReusedKey,
       },
