@@ -67,6 +67,8 @@ export interface DefectStep {
   place?: string | undefined;
   /** True if the step neither writes nor explains a write, so that a short list may omit it. */
   isContext?: boolean | undefined;
+  /** True if the step is a call that a provider accepted, so that a short list must keep it. */
+  isEffect?: boolean | undefined;
 }
 
 export const formatDefectTitle = ({ number, subject, title }: Defect): string =>

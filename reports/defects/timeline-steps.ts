@@ -42,6 +42,7 @@ function describeEntry(entry: TimelineEntry): DefectStep[] {
   const command = {
     ...step,
     text: `${kind === "reply" ? "gets the reply: " : ""}${describeCommand(entry)}`,
+    ...(entry.reply === "accepted" && { isEffect: true }),
     note: isSentAgain ? "sent again" : undefined,
     isContext: place !== undefined && !isUserCode(place) && /^EVAL /.test(describeCommand(entry)) && !fault,
   };

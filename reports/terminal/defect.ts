@@ -90,7 +90,10 @@ function chooseSteps(steps: readonly DefectStep[]): DefectStep[] {
   const omitted = new Set(steps.filter(({ isContext }) => isContext).slice(0, Math.max(0, steps.length - USUAL_STEPS)));
   return steps
     .filter((step) => !omitted.has(step))
-    .filter(({ isFault, note }, at, { length }) => isFault || note || Math.min(at, length - 1 - at) < MAX_STEPS / 2)
+    .filter(
+      (step, at, { length }) =>
+        step.isFault || step.note || step.isEffect || Math.min(at, length - 1 - at) < MAX_STEPS / 2,
+    )
     .slice(-2 * MAX_STEPS);
 }
 

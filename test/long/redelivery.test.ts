@@ -57,7 +57,7 @@ async function run(variables, flags = [...ONLY, ...WORKER], moreSql = "") {
   return { ...result, cwd, exitCode, stderr, limits, said: JSON.stringify(result.properties) ?? stderr };
 }
 
-const LEASE = `"idempotent" breaks if the job's lease expires`;
+const LEASE = `"idempotent" breaks if the job's own lock expires`;
 const DEATH = '"idempotent" breaks if a worker dies after another has skipped its job';
 
 describe("delivering a queued job twice", () => {

@@ -25,6 +25,7 @@ test.each([
   ["timestamp", "provider-reply-lost", "key reused", "Send the same content"],
   ["rateLimit", "provider-error", "lost after 429", "Treat 429 like a 5xx"],
   ["retries", "provider-error", "lost", "Throw when the call fails"],
+  ["patient", "provider-error", "lost", "Throw when the call fails"],
   ["list", "worker-kill", "repeated", "marker after each"],
 ])("the worker %s fails under %s, and its fix passes", async (handler, fault, outcome, fix) => {
   const broken = await runOrders(handler, fault, false);

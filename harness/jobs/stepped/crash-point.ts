@@ -167,13 +167,17 @@ export class CrashPointTester {
   }
 
   /** Joins the job's steps up to the crash with those of the recovery. */
-  private tell({ atMs, timeline, command }: CrashState, newEffects: number, recovery: Recovery): TimelineEntry[] {
+  private tell(state: CrashState, newEffects: number, recovery: Recovery): TimelineEntry[] {
+    const { atMs, timeline, command, effectsBefore } = state;
     const recorded = atMs === undefined ? [] : (this.job.recording.timeline ?? []);
-    const laterCalls = recorded.filter((entry) => entry.kind === "output" && entry.atMs > atMs!);
-    const crashMs = timeline?.at(-1)?.atMs ?? laterCalls[newEffects - 1]?.atMs ?? atMs ?? 0;
+    // A call that the job does not await may arrive while a later write is paused. It had not happened when that write was sent.
+    const calls = recorded.filter(({ kind }) => kind === "output");
+    const unsent = calls.slice(effectsBefore.length + newEffects);
+    const lastCallMs = newEffects > 0 ? (calls[effectsBefore.length + newEffects - 1]?.atMs ?? 0) : 0;
+    const crashMs = timeline?.at(-1)?.atMs ?? Math.max(lastCallMs, atMs ?? 0);
     const text = atMs === undefined ? `is killed (${command})` : "is killed";
     const before = timeline ?? [
-      ...recorded.filter((entry) => entry.atMs <= crashMs),
+      ...recorded.filter((entry) => entry.atMs <= crashMs && !unsent.includes(entry)),
       { atMs: crashMs, process: "worker-1", kind: "fault" as const, text },
     ];
     const all = [...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))];

@@ -6,7 +6,9 @@ import { MAX_REAL_WAIT_MS } from "../../service/clock-jumps.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 
-const SPEED = 100;
+export const FAST_CLOCK_SPEED = 100;
+/** The longest wait on the fast clock, by that clock. It outlasts an hourly sweeper. */
+export const FULL_FAST_WAIT_MS = 4_200_000;
 /** How often the servers' clocks catch up with the workers', which ends blocking reads and TTLs. */
 const SERVER_CLOCK_INTERVAL_MS = 10;
 const SNAPSHOT_INTERVAL_MS = 250;
@@ -39,15 +41,15 @@ export class FastClock {
   async run(waitMs: number, isDone: (now: Snapshot) => boolean, from?: Snapshot): Promise<FastRun> {
     const { testbed } = this.job;
     const { traffic, processes, data } = testbed.deployment;
-    await testbed.restartAt(0, { speed: SPEED, snapshot: from });
+    await testbed.restartAt(0, { speed: FAST_CLOCK_SPEED, snapshot: from });
     const start = { realMs: performance.now(), clockMs: testbed.nowMs(), packets: traffic.packetCount };
-    const elapsedMs = () => (performance.now() - start.realMs) * SPEED;
+    const elapsedMs = () => (performance.now() - start.realMs) * FAST_CLOCK_SPEED;
     const measureIdleMs = testbed.createIdleMeter();
     let [idleMs, exits, packets, firstPacketMs, lastPacketMs] = [0, 0, 0, 0, 0];
     // A timer follows the workers' clock from their start. A count of polls stands still while they wait for a CPU.
     const hasWaited = () =>
-      elapsedMs() - firstPacketMs >= Math.min(waitMs, MAX_REAL_WAIT_MS * SPEED) &&
-      idleMs * SPEED + packets * WAIT_PER_PACKET_MS >= Math.min(waitMs, FAST_WAIT_MS);
+      elapsedMs() - firstPacketMs >= Math.min(waitMs, MAX_REAL_WAIT_MS * FAST_CLOCK_SPEED) &&
+      idleMs * FAST_CLOCK_SPEED + packets * WAIT_PER_PACKET_MS >= Math.min(waitMs, FAST_WAIT_MS);
     let snapshot: Snapshot;
     do {
       for (const endMs = performance.now() + SNAPSHOT_INTERVAL_MS; performance.now() < endMs; ) {

@@ -44,6 +44,9 @@ export const hasOpenJob = (recording: Recording, now: Snapshot): boolean => list
 export const isCompleted = (recording: Recording, now: Snapshot): boolean =>
   usesKnownQueue(recording) && listOwnJobs(recording, now).every(({ state }) => state === "completed");
 
+export const hasFailedAttempt = (recording: Recording, now: Snapshot): boolean =>
+  listOwnJobs(recording, now).some(({ error }) => error !== undefined);
+
 /** Whether a job only waits for a worker to take it, or for a short delay. */
 export const hasWaitingJob = (recording: Recording, now: Snapshot): boolean =>
   listOwnJobs(recording, now).some((job) => job.state === "ready" || isBrieflyDelayed(job, now.timeMs));

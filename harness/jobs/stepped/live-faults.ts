@@ -11,6 +11,7 @@ import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { CrashPointTester } from "./crash-point.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { hasResent, type RecoveryChecker } from "./judge.ts";
+import { refuseUntilGivenUp } from "./long-refusal.ts";
 import { type Obstacle, stepWorkers, toState } from "./other-crashes.ts";
 import type { CrashState } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
@@ -160,11 +161,28 @@ export async function failEachCall(
     );
     if (provider!.wasRetriedInAttempt && !run.lasts) runs.push({ ...run, lasts: true });
     if ("obstacle" in outcome) return outcome;
-    steps.push(...outcome);
+    const isUndecided = run.fault === "error" && provider!.wasOutlasted && !outcome.some(isCrashFailure);
+    steps.push(...(isUndecided ? await addLongRefusal(prepared, outcome, provider!, show) : outcome));
     if (steps.some(isCrashFailure)) break;
   }
   return steps;
 }
+
+/** Adds what a job does when its own retries run out, or else states that as a condition. */
+async function addLongRefusal(
+  { job, judge }: PreparedJob,
+  steps: readonly CrashStep[],
+  { hit, planned }: FaultyProvider,
+  show: ShowActivity,
+): Promise<CrashStep[]> {
+  const tester = new CrashPointTester(job, judge.forEffectsOf(job.recording), () => []);
+  const losses = await refuseUntilGivenUp(job, tester, { identity: hit!.identity, index: planned.index }, show);
+  if (!losses) return addConditions(steps, ["it throws when its own retries run out"]);
+  return [...steps, ...losses.map((step) => ({ ...step, refusal: steps[0]?.refusal }))];
+}
+
+const addConditions = (steps: readonly CrashStep[], added: readonly string[]): CrashStep[] =>
+  steps.map((step) => (added.length > 0 ? { ...step, conditions: [...(step.conditions ?? []), ...added] } : step));
 
 interface CallFault {
   fault: ProviderFault;
@@ -180,6 +198,8 @@ class FaultyProvider {
   wasRetriedInAttempt = false;
   hit: OutsideEffect | undefined;
   hasAttemptEnded = false;
+  /** Whether the job still retried by itself when the provider recovered. */
+  wasOutlasted = false;
   /** The calls that were carried out, and when the last fault hit. */
   acceptedCalls = 0;
   lastFaultMs = 0;
@@ -222,6 +242,7 @@ class FaultyProvider {
       isHeartbeat,
     );
     const isOver = ++this.refusals >= MAX_REFUSALS || performance.now() - this.start.atMs > MAX_REFUSAL_MS;
+    this.wasOutlasted = isOver && !this.hasAttemptEnded;
     this.isHealed ||= this.hasAttemptEnded || isOver;
     return !this.isHealed;
   }
@@ -257,9 +278,5 @@ async function failCall(
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   if ("obstacle" in steps) return steps;
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
-  return steps.map((step) => ({
-    ...step,
-    ...(fault !== "lost reply" && { refusal }),
-    ...(assumed.length > 0 && { conditions: [...(step.conditions ?? []), ...assumed] }),
-  }));
+  return addConditions(fault === "lost reply" ? steps : steps.map((step) => ({ ...step, refusal })), assumed);
 }

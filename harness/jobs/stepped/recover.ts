@@ -13,7 +13,7 @@ import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
 import { lacksStalledCheck } from "../../service/queues/bull-keys.ts";
 import { listKnownJobs } from "../../service/queues/known-jobs.ts";
-import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
+import { FAST_WAIT_MS, FastClock, FULL_FAST_WAIT_MS } from "./fast-clock.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
@@ -64,8 +64,6 @@ interface RecoveryOptions {
   onSweeperWait(activity: string): void;
 }
 
-/** How long the workers run on the fast clock before a loss is reported, by that clock. It outlasts an hourly sweeper. */
-const FULL_FAST_WAIT_MS = 4_200_000;
 /** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
 const MAX_FAST_WAITS = 5;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */

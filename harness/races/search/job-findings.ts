@@ -120,7 +120,7 @@ export function findDuplicatedLine(
 }
 
 export interface ToleratedFailure {
-  /** When the failure occurs, as a clause such as "if the job's lease expires". */
+  /** When the failure occurs, as a clause such as "if the job's own lock expires". */
   condition: string;
   /** A hint that names the option which turns this tolerated failure into an error. Empty if the user has explicitly allowed the failure. */
   advice: string;
@@ -148,7 +148,7 @@ export function findToleratedFailure(
     return { condition: `as --guarantee ${guarantee} allows`, advice: "" };
   if (isKilled) return unlessNamed("if a worker dies after another has skipped its job", "redeliver", "worker-kill");
   if (trial.mode === "redelivered-late" || faults[0]?.name === LONG_PAUSE)
-    return unlessNamed("if the job's lease expires", "redeliver", LONG_PAUSE);
+    return unlessNamed("if the job's own lock expires", "redeliver", LONG_PAUSE);
   return canBeRedelivered(profiler, trial.actions[0]!, named)
     ? undefined
     : unlessNamed("if your queue delivers the job again", "redeliver");
