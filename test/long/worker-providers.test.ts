@@ -87,6 +87,7 @@ test("a pass that needs an unknown host's keys has no tick", async () => {
 test.each([
   ["sameFee", "second-job", "if two jobs need only one POST api.resend.com/emails, whose key they share."],
   ["refunds", "provider-error", "its extra POST api.stripe.com/*/refunds is harmless."],
+  ["alerts", "provider-error", "its extra POST slack.com/api/chat.postMessage is harmless."],
 ])("the pass of %s states what only its author can judge", async (handler, fault, condition) => {
   const { exitCode, text } = await runOrders(handler, fault, false);
   expect(exitCode, text).toBe(0);

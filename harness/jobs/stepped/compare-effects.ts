@@ -27,6 +27,8 @@ export interface Mismatch {
   changed: Difference[];
   /** The calls that repeat an idempotency key with other content, so that the provider rejects or drops them. */
   reused: Difference[];
+  /** The calls of the job's error path, such as an alert. They go to one of its usual endpoints, but their content is new. */
+  additional: Difference[];
 }
 
 const MAX_VALUE_LENGTH = 60;
@@ -87,12 +89,13 @@ export class EffectComparer {
     for (const field of findVolatileFields([[finished, control].map(toOutcome)])) this.noise.add(field);
   }
 
-  compare(seenEffects: readonly JobEffect[], expectedEffects: readonly JobEffect[]): Mismatch {
+  /** @param hasFailedCall whether a call has failed, so that the job may have run its error path */
+  compare(seenEffects: readonly JobEffect[], expectedEffects: readonly JobEffect[], hasFailedCall = false): Mismatch {
     const { applied, ignored } = deduplicate(seenEffects);
     const list = (effects: readonly JobEffect[]) => effects.map((effect) => ({ effect, text: this.describe(effect) }));
     const [seen, expected] = [list(applied), list(deduplicate(expectedEffects).applied)];
     const extras = subtractMultiset(seen, expected);
-    const mismatch: Mismatch = { missing: [], repeated: [], changed: [], reused: [] };
+    const mismatch: Mismatch = { missing: [], repeated: [], changed: [], reused: [], additional: [] };
     for (const { effect } of subtractMultiset(expected, seen)) {
       const at = extras.findIndex(
         (extra) => extra.effect.identity === effect.identity && !expected.some(({ text }) => text === extra.text),
@@ -102,7 +105,12 @@ export class EffectComparer {
       const kind = other && !other.effect.providerKey?.overwrites ? "changed" : "missing";
       mismatch[kind].push(other ? this.contrast(other.effect, effect, this.noise) : { subject: this.name(effect) });
     }
-    mismatch.repeated = extras.map(({ effect }) => ({ subject: this.name(effect), effect }));
+    for (const { effect, text } of extras) {
+      const isNew = hasFailedCall && effect.call !== undefined && !expected.some((one) => one.text === text);
+      const difference = { subject: this.name(effect), effect };
+      if (isNew) mismatch.additional.push({ ...difference, isOutlier: true });
+      else mismatch.repeated.push(difference);
+    }
     for (const [effect, first] of this.comparesContent ? ignored : []) {
       // A provider that compares the content rejects even a new timestamp. Any other drops the call, which matters only if it had news.
       if (effect.providerKey?.rejectChange && !haveSameParameters(effect.call!, first.call!))

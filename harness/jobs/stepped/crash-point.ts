@@ -20,6 +20,9 @@ const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, r
   "at-most-once": ["lost", "half-done"],
 };
 
+/** A call of the job's error path may be an alert, or may undo the job's work, as a refund does. Only the author knows. */
+export const assumeHarmless = (call: string): string => `its extra ${call} is harmless`;
+
 type SelectCalls = (earlier: readonly JobEffect[]) => readonly JobEffect[];
 
 export class CrashPointTester {
@@ -155,7 +158,11 @@ export class CrashPointTester {
     const wasRetried =
       readEnding(this.job.recording, recovery.snapshots)?.state === "retried" || crash.hasFailedAttempt;
     const retries = wasRetried && describeRetryCondition(this.plan);
-    const conditions = [...listConditions(listAllEffects(crash, recovery)), ...(retries ? [retries] : [])];
+    const conditions = [
+      ...listConditions(listAllEffects(crash, recovery)),
+      ...(retries ? [retries] : []),
+      ...this.judge.compare(crash, recovery).additional.map(({ effect }) => assumeHarmless(effect!.identity)),
+    ];
     return conditions.length > 0 ? { conditions } : {};
   }
 

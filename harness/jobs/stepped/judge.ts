@@ -68,6 +68,7 @@ export class RecoveryChecker {
   readonly effects: EffectComparer;
   private readonly recording: JobRecording;
   private readonly ignored: readonly string[] | "all data";
+  private hasFailedCall = false;
   private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
   /** The fields whose values vary between control runs, such as ids. How often they were written is still compared, as is the size of a number or time. */
   private readonly volatile = new Set<string>();
@@ -96,6 +97,13 @@ export class RecoveryChecker {
   forEffectsOf(recording: JobRecording): RecoveryChecker {
     const isSameJob = recording === this.recording;
     return new RecoveryChecker(recording, "all data", isSameJob ? this.effects : this.effects.withoutContent());
+  }
+
+  /** Returns a checker for a run in which a provider failed a call. It compares only side effects, because data may record the failure. */
+  forFailedCall(): RecoveryChecker {
+    const checker = this.forEffectsOf(this.recording);
+    checker.hasFailedCall = true;
+    return checker;
   }
 
   /** Whether the job writes any data that is compared. */
@@ -162,7 +170,7 @@ export class RecoveryChecker {
   /** Finds what the job omitted or repeated. */
   compare(crash: Crash, aftermath: Aftermath): Mismatch {
     const { finished } = this.recording;
-    const mismatch = this.effects.compare(listAllEffects(crash, aftermath), finished.effects);
+    const mismatch = this.effects.compare(listAllEffects(crash, aftermath), finished.effects, this.hasFailedCall);
     const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
     const last = newestFirst[0]!;
     for (const [name, field] of diffFields(finished, last)) {

@@ -8,7 +8,7 @@ import { measureSlowdown } from "../../service/clock.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
-import { CrashPointTester } from "./crash-point.ts";
+import { assumeHarmless, CrashPointTester } from "./crash-point.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { hasResent, type RecoveryChecker } from "./judge.ts";
 import { refuseUntilGivenUp } from "./long-refusal.ts";
@@ -134,7 +134,7 @@ async function stageTermination(
 }
 
 /**
- * Gives each of the job's outside calls a fault, in separate runs. Only calls are compared, because data may rightly record a failed attempt.
+ * Gives each of the job's outside calls a fault, in separate runs.
  * A job that survives the errors then gets a rate limit at each of its endpoints. A job that retries a lost reply by itself, as SDKs do, then
  * has those retries refused, because the queue's next attempt may send another idempotency key.
  */
@@ -175,7 +175,7 @@ async function addLongRefusal(
   { hit, planned }: FaultyProvider,
   show: ShowActivity,
 ): Promise<CrashStep[]> {
-  const tester = new CrashPointTester(job, judge.forEffectsOf(job.recording), () => []);
+  const tester = new CrashPointTester(job, judge.forFailedCall(), () => []);
   const losses = await refuseUntilGivenUp(job, tester, { identity: hit!.identity, index: planned.index }, show);
   if (!losses) return addConditions(steps, ["it throws when its own retries run out"]);
   return [...steps, ...losses.map((step) => ({ ...step, refusal: steps[0]?.refusal }))];
@@ -272,9 +272,8 @@ async function failCall(
   if (hit) await runWorkers(job, { mustWait });
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
-  // Such a call may be an alert, or may undo the job's work, as a refund does. Only the author knows.
-  const assumed = [...testbed.unusualCalls].map((call) => `its extra ${call} is harmless`);
-  const tester = new CrashPointTester(job, judge.forEffectsOf(recording), () => (fault === "lost reply" ? [hit] : []));
+  const assumed = [...testbed.unusualCalls].map(assumeHarmless);
+  const tester = new CrashPointTester(job, judge.forFailedCall(), () => (fault === "lost reply" ? [hit] : []));
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   if ("obstacle" in steps) return steps;
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;

@@ -15,7 +15,7 @@ export interface JobPairOutcome {
   /** Why a second job proves nothing. */
   obstacle?: string;
   /** What must be true for the two jobs to have taken effect once each. */
-  conditions?: string[];
+  conditions?: string[] | undefined;
   /** Whether one worker was seen with both jobs. Undefined if none was offered both. */
   hasSharedWorker?: boolean;
 }
