@@ -31,7 +31,11 @@ export const commandPlaceSchema = z.strictObject({
 });
 
 /** The events that are no faults, but can race with a worker's step. Each has the clause that describes it. */
-export const ORDINARY_EVENTS = { "add-job": "a job was added", "start-worker": "another worker started" };
+export const ORDINARY_EVENTS = {
+  "add-job": "a job was added",
+  "start-worker": "another worker started",
+  "start-busy-worker": "another worker started and got a new job",
+};
 export type OrdinaryEvent = keyof typeof ORDINARY_EVENTS;
 export const ORDINARY_EVENTS_TEST = "adding a job or starting a worker at each step";
 

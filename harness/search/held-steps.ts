@@ -27,7 +27,7 @@ export function listHeldSteps(commands: readonly SeenCommand[], events: readonly
   return events.flatMap((meanwhile) => {
     const hold = (name: CommandFault["name"], chosen: readonly Step[]): CommandFault[] =>
       chosen.map(({ at }) => ({ name, at, ms: SHORT_FAULT_MS, meanwhile }));
-    if (meanwhile === "start-worker") return hold("delay-request", sampleSteps(steps, 1));
+    if (meanwhile !== "add-job") return hold("delay-request", sampleSteps(steps, 1));
     // Whether an added job collides with a step can depend on the time and on earlier jobs, so each request gets a second try.
     const beforeWaits = steps.filter(({ isLast }) => isLast);
     return [...hold("delay-request", sampleSteps(steps, 2)), ...hold("delay-reply", sampleSteps(beforeWaits, 1))];

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
 import { project } from "./virtual-project.ts";
 
-function searchQueue({ harness }, variables) {
+function searchQueue({ harness }, variables, ...options) {
   const env = `${variables} WORKER={worker}`.split(" ").flatMap((variable) => ["--env", variable]);
   const queue = ["--start", "node racing-queue.mjs {id}", "--effect", "sent (\\S+)"];
   const search = ["--only-faults", "delay-request", "--schedules", "90", "--cores", "1"];
@@ -17,6 +17,7 @@ function searchQueue({ harness }, variables) {
     ...env,
     ...queue,
     ...search,
+    ...options,
     "--",
     "node",
     "racing-queue.mjs",
@@ -45,6 +46,16 @@ test.each([
     expect(fixed.result.leftOut.join()).not.toContain("added job");
   },
 );
+
+test("a job that is repeated because a worker started during a sweep fails even at-least-once", async () => {
+  const run = (variables) => searchQueue(project(), variables, "--guarantee", "at-least-once");
+  const { result, stderr } = await run("RACE=sweep");
+  expect(result?.counterexample, stderr).toMatchObject({
+    schedule: { faults: [{ meanwhile: "start-busy-worker" }] },
+    message: expect.stringMatching(/twice/),
+  });
+  expect((await run("RACE=sweep FIXED=1")).result.status).toBe("passed");
+});
 
 test("a sharded queue that needs all its workers passes, and the single-worker test is listed as skipped", async () => {
   const { result } = await searchQueue(project(), "RACE=sharded");

@@ -118,7 +118,7 @@ function whyLossIsAllowed({ offeredNs, tick }: JobRecord, trial: Trial, guarante
 }
 
 function whyDuplicateIsAllowed(unit: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {
-  if (!isDuplicateAfterFault(unit, trial)) return undefined;
+  if (!isDuplicateAfterFault(unit, trial) || trial.isOrdinary) return undefined;
   return whyFaultIsTolerated(trial) ?? (guarantee === "at-least-once" && !trial.graceful ? "guarantee" : undefined);
 }
 

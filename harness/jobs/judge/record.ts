@@ -82,6 +82,8 @@ export interface TrialKind {
   aimed?: boolean | undefined;
   /** True if the fault is a graceful shutdown (SIGTERM). It must never lose or duplicate a job, whatever `--guarantee` says. */
   graceful?: boolean | undefined;
+  /** True if the trial only timed an ordinary event, such as a worker's start. That is no fault, so it must not duplicate a job. */
+  isOrdinary?: boolean | undefined;
   /** True for a rare fault that the user did not select. Its failures are reported as not guaranteed. */
   tolerated?: boolean | undefined;
   /** True if Redis lost writes through a fault that the user did not request. No program can keep its data correct then, so failures are tolerated. */

@@ -1,7 +1,7 @@
 // Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the evidence.
 
 import { ORDINARY_EVENTS } from "../../contracts/command-fault.ts";
-import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Violation } from "../../search/properties.ts";
 import { describeAnswer } from "../../service/http.ts";
 import { hasSelfReportedEffects } from "../../service/plan.ts";
@@ -283,7 +283,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
     if (probe && units.length > 0)
       return `${units.length} of ${formatCountWithNoun(listRecoveryCheckJobs(probe, ledger).length, "fresh job")} were refused or not done`;
     if (probe?.resumedNs === undefined) return "no new work was done";
-    if (waiting.length > 0) return `work still waited in ${waiting.join(", ")}`;
+    if (waiting.length > 0) return `work still waited in ${waiting.map(replaceIdsWithWildcards).join(", ")}`;
     return `${probe.silentWorkers.map(nameWorker).join(" and ")} did not work again`;
   }
   const endNs = probe?.endNs ?? recorder.now();

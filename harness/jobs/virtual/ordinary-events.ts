@@ -1,6 +1,6 @@
 // The workload for races that need no fault. A single worker starts, does two jobs and then idles, so that neither a second worker nor
-// a later job can cover up its mistake. A schedule holds one step of the worker or of the `--start` command, and meanwhile adds a job or
-// starts the other workers. The same workload without a held step is the control run, from whose commands `search/held-steps.ts` chooses
+// a later job can cover up its mistake. A schedule holds one step of the worker or of the `--start` command, and meanwhile adds a job,
+// starts the other workers, or both. The same workload without a held step is the control run, from whose commands `search/held-steps.ts` chooses
 // the steps.
 
 import type { OrdinaryEvent } from "../../contracts/command-fault.ts";
@@ -28,11 +28,14 @@ const IDLE_MS = 65_000;
  */
 const EVENT_TIMEOUT_MS = { virtual: 200, real: 5_000 };
 const EVENT_POLL_MS = 2;
+/** How long a worker that has just connected gets to register and take a waiting job. */
+const FIRST_JOB_MS = 20;
 
 /** Offers the workload to the search, if Holdfast adds the program's jobs and sees their effects. */
 export function listSingleWorkerWorkload(service: Service): AlternativeWorkload[] {
   if (createsOwnJobs(service) || findTimetable(service.plan) || !service.plan.effects) return [];
-  const events: OrdinaryEvent[] = listSpareWorkers(service).length > 0 ? ["add-job", "start-worker"] : ["add-job"];
+  const hasSpare = listSpareWorkers(service).length > 0;
+  const events: OrdinaryEvent[] = hasSpare ? ["add-job", "start-worker", "start-busy-worker"] : ["add-job"];
   return [{ name: SINGLE_WORKER_WORKLOAD, aimsAt: "steps", events }];
 }
 
@@ -83,21 +86,22 @@ async function startAndAwait(service: Service, workers: readonly Actor[]): Promi
   await service.awaitStart();
 }
 
-/** Resolves once the job is in the queue, or the new workers have sent their first commands. */
+/** Resolves once the job is in the queue, and the new workers have sent their first commands. */
 async function causeEvent(service: Service, event: OrdinaryEvent, spares: readonly Actor[]): Promise<void> {
   const { stage, traffic } = service.place.scene;
   const clock = { ...service.clock, pollAfterMs: () => EVENT_POLL_MS };
   const timeoutMs = stage.countEvents ? EVENT_TIMEOUT_MS.virtual : EVENT_TIMEOUT_MS.real;
-  if (event === "add-job") {
+  if (event !== "start-worker") {
     await service.load.add(1);
     await waitUntil(clock, () => service.load.pending() === 0, timeoutMs);
-    return;
   }
+  if (event === "add-job") return;
   const startMs = clock.nowMs();
   const hasConnected = (actor: Actor): boolean =>
     [...traffic.uses].some(([link, { openedMs }]) => link.actor === actor && openedMs >= startMs);
   startWorkers({ workers: spares });
   await waitUntil(clock, () => spares.every(hasConnected), timeoutMs);
+  if (event === "start-busy-worker") await clock.sleep(FIRST_JOB_MS);
 }
 
 /**

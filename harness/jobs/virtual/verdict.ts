@@ -97,6 +97,7 @@ function readTrial(service: Service): Trial {
       startNs: struckAtMs[0]! * 1e6,
       unloggedJobs: countUnloggedJobs(service),
       graceful: !wasKilled && struck.every(({ name }) => name === "worker-terminate"),
+      isOrdinary: struck.every(({ meanwhile }) => meanwhile),
     }),
   };
 }
