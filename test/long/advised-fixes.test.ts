@@ -30,7 +30,7 @@ describe.each([
   ["another token at the release", "Release the lock with the key and token that acquire used"],
   ["plain PEXPIRE", "Compare the token and extend the key in one Lua script"],
   ["late renewal", "Renew after a third of the TTL"],
-  ["renewal in seconds", "Renew with PEXPIRE"],
+  ["renewal in seconds", "PEXPIRE takes milliseconds"],
   ["renewal keeps the TTL", "Reset the key's full TTL"],
   ["renewal outlives a failed release", "Stop renewing the key before you release it"],
   ["no wait for the job", "it must wait for it"],

@@ -1,9 +1,6 @@
-import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { formatNanoseconds } from "../../core/words.ts";
-import { type FaultWindow, overlapsInterval } from "../../history/fault-windows.ts";
+import type { FaultWindow } from "../../history/fault-windows.ts";
 import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
-import { provenCause, workerName } from "./checker.ts";
 import { listCommandsHitByFault } from "./fault-hits.ts";
 import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
@@ -44,36 +41,4 @@ export function findFailedRenewal(round: LockRound, hold: LockHold): FailedRenew
     .faultsDuring({ startNs: error.atNs, endNs: dueNs }, hold.execution.worker)
     .some(({ id }) => id !== fault.id);
   return { fault, error, key, hasStopped: nextNs > dueNs && !isHindered };
-}
-
-/** Diagnoses why a holder sent no renewal after `sinceNs`, although no fault was active. */
-export function explainMissingRenewal(round: LockRound, hold: LockHold, sinceNs: number): Diagnosis {
-  const { execution } = hold;
-  const silence = `The lock sent no renewal for ${formatNanoseconds(hold.endNs - sinceNs)}.`;
-  const own = round.holds.filter(
-    (one) => one.execution.worker === execution.worker && one.execution.incarnation === execution.incarnation,
-  );
-  const lastNs = Math.max(0, ...own.flatMap((one) => round.renewalsOf(one).slice(-1).map(round.timeOf)));
-  // Failed renewals are not traced, so a fault may have hit the first renewal even if the trace shows none.
-  const fault = round
-    .faultsDuring({ startNs: lastNs, endNs: hold.endNs }, execution.worker)
-    .find(
-      (one) =>
-        (one.effects.link ?? one.effects.server) &&
-        one.startNs < sinceNs &&
-        lastNs < hold.endNs &&
-        own.some((held) => overlapsInterval(one, held.startNs, held.endNs)),
-    );
-  const isEverRenewed = round.holds.some((one) => round.renewalsOf(one).length > 0);
-  if (!fault) {
-    const advice = isEverRenewed
-      ? "Keep renewing until the release."
-      : "Renew after a third of the TTL, until the release.";
-    const hasSibling = own.some((one) => one !== hold && overlapsInterval(one, hold.startNs, hold.endNs));
-    return provenCause(silence, hasSibling ? `${advice} Use a separate timer for each acquisition.` : advice);
-  }
-  return provenCause(
-    `The process of ${workerName(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
-    `${isEverRenewed ? "" : "Check that the lock renews at all. "}One error must not end the renewals of later jobs.`,
-  );
 }

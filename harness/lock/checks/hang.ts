@@ -3,6 +3,7 @@ import { type FaultWindow, type TimeSpan, totalOverlapNs, workerPauses } from ".
 import type { KeyLifetime } from "../../history/keys.ts";
 import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
+import { isReadOnly } from "../../redis/commands.ts";
 import { type Anomaly, provenCause, workerName } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 import { isBlockedByOwnKey, lockedPeriodsOf, processEndNs, processOrRoundEndNs } from "./taken-times.ts";
@@ -52,7 +53,7 @@ export function detectHang(
     ? ` Holdfast injected ${shortFaults} Redis or network faults during the call or shortly before it, and extends the time limit for each.`
     : "";
   const missedEnd = invoke.op === "acquire" ? findMissedKeyEnd(round, execution, pending) : undefined;
-  const attempts = invoke.op === "acquire" ? 0 : listRequests(round, execution, pending).length;
+  const attempts = invoke.op === "acquire" ? 0 : listRequests(round, execution, pending).filter(mayWrite).length;
   const breaking = end ? undefined : findFaultBeforeSilence(round, execution, pending);
   const diagnosis = () => {
     if (attempts >= MANY_REQUESTS)
@@ -143,6 +144,8 @@ const isSilentSinceFault = (round: LockRound, execution: JobExecution, pending: 
  * script.
  */
 const MANY_REQUESTS = 6;
+
+const mayWrite = ({ detail }: CommandEvent): boolean => !isReadOnly(detail.command);
 
 /** The commands that a worker sent for a job's key, while none of its other jobs was calling the lock. */
 const listRequests = (round: LockRound, execution: JobExecution, during: TimeSpan): CommandEvent[] =>

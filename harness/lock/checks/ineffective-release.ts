@@ -65,7 +65,6 @@ export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, ent
   if (last && sent.every(({ detail }) => detail.command === "GET" && detail.physicalKey === entry.physicalKey))
     return observation(
       `The release read the key with ${formatCommand(last)} while it still had this holder's value, and sent nothing to delete it.`,
-      "Compare the token and delete the key in one Lua script, with the key and token that acquire used. A comparison in your own code can fail if the client parses the value, for example as JSON.",
     );
   if (last)
     return observation(

@@ -33,6 +33,7 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
   const unheld = findOrphanedKeyPeriod(round, entry);
   const blocked = findBlockedAcquire(round, call.name, unheld);
   const isLate = call.endNs + round.errorNs < startNs;
+  if (isLate && hasFormerToken(round, entry)) return undefined;
   const isQuorum = round.capabilities.nodes > 1;
   // A leftover key is a violation only if no fault explains it, since a fault can deliver a command long after its call. A key that
   // a quorum lock leaves during the call is exempt, because a minority of servers blocks nobody.
@@ -67,9 +68,11 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
     },
     diagnosis: entry.requestedBy
       ? () => diagnoseHandOver(ending)
-      : isQuorum || isLate
-        ? undefined
-        : () => diagnose(round, entry, call, ending),
+      : isQuorum && triesToCleanUp(round, entry, call)
+        ? () => undefined
+        : isQuorum || isLate
+          ? undefined
+          : () => diagnose(round, entry, call, ending),
     notes: () => [
       [entry.requestedBy, "the waiter sends its token"],
       [written.event, "this takes the key"],
@@ -78,6 +81,12 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
       [entry.end?.event, "only now is the key gone"],
     ],
   };
+}
+
+/** True if the entry has the token of one earlier hold, and not a value that all holds share. No later acquire wrote it then. */
+function hasFormerToken(round: LockRound, entry: KeyLifetime): boolean {
+  const held = round.entries.filter((one) => round.holderOf(one) && one.written.worker === entry.written.worker);
+  return held.length > 1 && held.filter(({ value }) => value === entry.value).length === 1;
 }
 
 /** The acquire calls that may have written or requested a Redis entry: those that its worker had in flight, or else that worker's latest. */
@@ -96,6 +105,10 @@ const requestsOf = (round: LockRound, call: AcquireSpan): CommandEvent[] =>
   round
     .commandsOn(call.name, call)
     .filter((event) => isDirectClientCommand(event) && event.detail.worker === call.execution.worker);
+
+/** True if the acquire sent a further command to the server on which it left its key, as a clean-up does. */
+const triesToCleanUp = (round: LockRound, entry: KeyLifetime, call: AcquireSpan): boolean =>
+  requestsOf(round, call).some((event) => event.detail.node === entry.node && round.timeOf(event) > entry.startNs);
 
 /** How the acquire that left a key ended. Undefined if the lock deleted the key, or may have used it. */
 function findEnding(round: LockRound, entry: KeyLifetime, calls: readonly AcquireSpan[]): Ending | undefined {

@@ -7,7 +7,6 @@ import {
   explainNoJobArrived,
   formatMilliseconds,
   type LockPropertyChecker,
-  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -20,7 +19,7 @@ export const noCrashChecker: LockPropertyChecker = {
     "hygiene: unhandled error": {
       title: "The lock caused an unhandled error",
       why: "A promise was rejected, or an exception thrown, where your code cannot catch it. This crashes a Node.js process.",
-      fix: "Catch errors in timers and callbacks, and listen to the error event of the Redis client.",
+      fix: "Await or catch every promise, catch errors in timers and callbacks, and listen to the error event of the Redis client.",
     },
     "hygiene: unplanned exit": {
       title: "A worker process ended by itself",
@@ -110,16 +109,11 @@ function exits(round: LockRound): Anomaly[] {
     const { code, signal, stderr } = ended.detail ?? {};
     const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
     const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
-    const found = withLastFault(
+    return withLastFault(
       round,
       ended,
       anomalyAt(round, ended, "unplanned exit", `${workerName(ended)} ended ${how}, unplanned${words}`),
     );
-    const diagnosis = observation(
-      "The worker printed an error and exited with code 1.",
-      noCrashChecker.classes["hygiene: unhandled error"]!.fix,
-    );
-    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => diagnosis } : found;
   });
 }
 

@@ -244,7 +244,7 @@ function diagnose(
   if (refused)
     return provenCause(
       `The script runs ${command} even though its ${refused.detail.command} found the key taken.`,
-      "Write the key and its TTL with one command: SET key token NX PX ttl. In Lua, a reply of 0 counts as true.",
+      `Run ${command} only if the script has written the key. In Lua, a reply of 0 counts as true.`,
     );
   if (!change.isChecked && read && client !== "lua") {
     const isBefore = round.timeOf(read) < entry.startNs;
@@ -262,7 +262,7 @@ function diagnose(
         : `Compare the token and ${act} the key in one Lua script.`;
     const isValueShared = entry.type === "string" && ownKey !== entry && ownKey?.value === entry.value;
     const shared = isValueShared
-      ? " Both holders also wrote the same value, so each acquire needs a new random token."
+      ? " Both holders also wrote the same value to it, so the key needs a random token."
       : "";
     return provenCause(`${command} does not check who owns the key.${shared}`, fix);
   }

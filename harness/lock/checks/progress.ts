@@ -80,9 +80,9 @@ export const progressChecker: LockPropertyChecker = {
       fix: "Use the whole name in the Redis key, or a long hash of it.",
     },
     "hygiene: forgotten script": {
-      title: "The lock did not resend its Lua script after Redis had lost its script cache",
+      title: "A lock call failed because Redis had lost its Lua script",
       why: "Redis loses its script cache on a restart, a failover or SCRIPT FLUSH, and then answers EVALSHA with NOSCRIPT.",
-      fix: "After a NOSCRIPT error, send the whole script with EVAL. Clients such as ioredis automatically resend scripts that are defined with defineCommand.",
+      fix: "After a NOSCRIPT error, send the whole script with EVAL, and use that reply. Clients such as ioredis automatically resend scripts that are defined with defineCommand.",
       despiteLostWrites: true,
     },
     "hang: acquire": {

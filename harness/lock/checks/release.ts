@@ -1,6 +1,5 @@
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "../../history/fault-windows.ts";
-import { keyChangeOf } from "../../history/key-changes.ts";
 import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
 import { isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
 import {
@@ -11,7 +10,6 @@ import {
   formatCommand,
   formatMilliseconds,
   type LockPropertyChecker,
-  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -58,12 +56,12 @@ export const releaseChecker: LockPropertyChecker = {
     "validity: long lease": {
       title: "The lock set a TTL that is at least 100 times too long",
       why: "If the holder dies, nobody gets the lock until the key expires.",
-      fix: "Give Redis the TTL in the right unit: PX takes milliseconds, EX takes seconds.",
+      fix: "Give Redis the requested TTL, in the right unit: PX takes milliseconds, EX takes seconds.",
     },
     "renewal: wrong unit": {
       title: "A renewal made the lease a thousand times as long",
-      why: "The renewal passes milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until the oversized TTL expires.",
-      fix: "Renew with PEXPIRE, which takes milliseconds. EXPIRE and EX take seconds.",
+      why: "If the holder dies, nobody gets the lock until the oversized TTL expires.",
+      fix: "Renew with the TTL in the right unit: PEXPIRE takes milliseconds, EXPIRE takes seconds.",
     },
     "renewal: growing lease": {
       title: "Each renewal makes the lease longer than the one before",
@@ -74,7 +72,6 @@ export const releaseChecker: LockPropertyChecker = {
     "hygiene: renewal after release": {
       title: "The lock sent commands for its key after the release",
       why: "Part of the lock, such as a renewal timer, kept running after the release.",
-      fix: "Stop the timer before the release is sent, even if the job has thrown an error (`finally`).",
       suspicion: true,
       timed: true,
     },
@@ -280,11 +277,6 @@ function writtenAgain(round: LockRound, entry: KeyLifetime): Anomaly | undefined
     atNs: startNs,
     executions: [hold.execution],
     blockedNs: entry.endNs - startNs,
-    diagnosis: () =>
-      observation(
-        `${written.event.detail.command} recreated the key with the old token after the release, although the worker was not acquiring the lock.`,
-        "Wait for any in-flight renewal before you release the lock, and never create the key in a renewal.",
-      ),
     message: () =>
       `After ${workerName(hold.execution)} had released ${hold.key}, ${formatCommand(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,
     notes: () => [
@@ -378,8 +370,6 @@ function commandsAfterRelease(round: LockRound, hold: LockHold): [Anomaly] | und
       tag: "hygiene: renewal after release",
       atNs: round.timeOf(late),
       executions: [execution],
-      // A read need not come from a renewal timer.
-      ...(keyChangeOf(late.detail).kind === "read" && { diagnosis: () => undefined }),
       message: () =>
         `${workerName(execution)} sent ${formatCommand(late)} ${formatNanoseconds(round.timeOf(late) - returned.atNs)} after its release had returned.`,
       notes: () => [

@@ -16,7 +16,7 @@ import {
   workerName,
 } from "./checker.ts";
 import { LOSS_SIGNAL_GRACE_NS, longestCpuWaitMs, signalsLostLock } from "./exclusion.ts";
-import { explainMissingRenewal, findFailedRenewal } from "./failed-renewal.ts";
+import { findFailedRenewal } from "./failed-renewal.ts";
 import type { LockHold } from "./holds.ts";
 import { type LockRound, SAME_CALL_NS } from "./round.ts";
 import { hasRelativeTtl } from "./valid-grant.ts";
@@ -78,8 +78,7 @@ export const renewalChecker: LockPropertyChecker = {
     },
     "hygiene: lost after release": {
       title: "The lock reported that it was lost after it had already been released",
-      why: "Part of the lock, such as a renewal timer, kept running after the release.",
-      fix: "Stop the renewal before the release.",
+      why: "Part of the lock, such as a timer, kept running after the release.",
       suspicion: true,
     },
   },
@@ -159,7 +158,9 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     const diagnosis = () =>
       provenCause(
         `The renewal, ${formatCommand(idle)}, found the key but did not reset its TTL.`,
-        "Reset the key's full TTL at each renewal: PEXPIRE, or SET with PX.",
+        idle.detail.command.includes("EXPIRE")
+          ? undefined
+          : "Reset the key's full TTL at each renewal: PEXPIRE, or SET with PX.",
       );
     const leftNs = key.endNs - round.timeOf(idle);
     return anomalyOf(hold, { ...found, message, diagnosis }, ...notes, [
@@ -193,9 +194,9 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
       next
         ? provenCause(
             `The key's TTL was ${formatNanoseconds(ttlNs)}, and the next renewal came after ${formatNanoseconds(round.timeOf(next) - last.atNs)}.`,
-            "Renew after a third of the TTL.",
+            renewsOften(round, ttlNs) ? undefined : "Renew after a third of the TTL.",
           )
-        : explainMissingRenewal(round, hold, last.atNs);
+        : provenCause(`The lock sent no renewal for ${formatNanoseconds(hold.endNs - last.atNs)}.`);
     return anomalyOf(hold, { ...found, message, diagnosis }, ...notes, [next, "the next renewal arrives only now"]);
   }
   const waitedNs = longestCpuWaitMs(round, hold, last.atNs, hold.endNs) * 1e6;
@@ -224,6 +225,14 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     ...notes,
   );
 }
+
+/** Whether some holder's renewals followed each other within half a TTL. A late renewal then has another cause than their interval. */
+const renewsOften = (round: LockRound, ttlNs: number): boolean =>
+  round.holds.some((hold) => {
+    const times = round.renewalsOf(hold).map(round.timeOf);
+    const gaps = times.slice(1).map((atNs, index) => atNs - times[index]!);
+    return gaps.some((gapNs) => gapNs > SAME_CALL_NS && gapNs < ttlNs / 2);
+  });
 
 /** Detects a key that expired after a single failed renewal. `lostKey` judges locks that can abort their job. */
 function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {

@@ -204,7 +204,8 @@ export class LockRound {
    * renewal only if a separate release followed.
    */
   private triesToRenew(hold: LockHold): boolean {
-    const [first] = this.renewalsOf(hold);
+    // A write with NX cannot extend a key.
+    const first = this.renewalsOf(hold).find(({ detail }) => detail.command !== "SET" || !detail.args.includes("NX"));
     if (!first) return false;
     const [key] = this.keysOf(hold);
     if (!key || this.timeOf(first) < key.endNs - SAME_CALL_NS) return true;
@@ -414,7 +415,7 @@ export class LockRound {
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
     const given = (this.holders.size > 0 ? [...this.holders.keys()] : this.entries).flatMap((entry) =>
       [entry.written, ...entry.changes].flatMap((change) =>
-        change.setsTtl && isLease(entry, change) ? [change.ttlMs!] : [],
+        change.setsTtl && isLease(entry, change) ? [Math.max(0, change.ttlMs!)] : [],
       ),
     );
     return given.length === 0 ? undefined : given.reduce((longest, ttlMs) => Math.max(longest, ttlMs));

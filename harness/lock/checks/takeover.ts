@@ -16,7 +16,7 @@ import {
 } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
-import { type LockRound, lockNameOf, SAME_CALL_NS } from "./round.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
 import { findExpiredSiblingKey, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
@@ -33,6 +33,8 @@ export interface OverlappingHolders {
   /** All simultaneous holders of the lock, including the one that acquired it last. */
   holders: readonly LockHold[];
 }
+
+const SHORTEST_TIMER_NS = 1e6;
 
 const AWAIT_ADVICE =
   "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.";
@@ -82,8 +84,8 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
     other.execution.worker === hold.execution.worker &&
     other.endNs <= by.atNs &&
     round.decidingKeyOf(other)?.end?.how === "expired";
-  // A wrapper that does not await its job releases the key as soon as the job has begun.
-  const isAtOnce = by.atNs - hold.startNs < SAME_CALL_NS + round.errorNs;
+  // A wrapper that does not await its job releases the key as soon as the job has begun, and before any timer could fire.
+  const isAtOnce = by.atNs - hold.startNs < SHORTEST_TIMER_NS + round.errorNs;
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
       ? observation(
@@ -195,20 +197,18 @@ function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapE
       .filter((entry) => round.holderOf(entry)?.execution.worker === execution.worker);
     for (const entry of shared.filter((one) => overlapsInterval(one, asking.startNs, asking.endNs))) {
       const name = entry.type === "string" ? entry.value : entry.member;
-      const again = round
+      const sent = round
         .commandsOn(key, {
           startNs: Math.max(asking.startNs, entry.startNs),
           endNs: Math.min(asking.endNs, entry.endNs),
         })
         // The first job's release carries that job's token, as it should.
         .filter((event) => !round.isOfRelease(key, { atNs: round.timeOf(event), worker: execution.worker }))
-        .find(
-          ({ detail }) =>
-            detail.worker === execution.worker &&
-            detail !== entry.written.event.detail &&
-            listNonKeyArguments(detail).includes(name),
-        );
-      if (!again) continue;
+        .filter(({ detail }) => detail.worker === execution.worker && detail !== entry.written.event.detail);
+      const again = sent.find(({ detail }) => listNonKeyArguments(detail).includes(name));
+      // A refused SET NX does not tell the lock whose token the key has.
+      if (!again || sent.every(({ detail }) => detail.command.startsWith("SET") && !detail.args.includes("GET")))
+        continue;
       return {
         tag: "exclusion: same holder",
         reason: `the lock used the same owner token for two jobs, in ${formatCommand(again)}`,

@@ -1,7 +1,7 @@
 import { endOfRoundNs, findServerClockJump, type TimeSpan } from "../../history/fault-windows.ts";
 import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
 import { isUnsuccessfulAcquire, type JobExecution } from "../../history/round-index.ts";
-import { type AnnotatedEvent, workerName } from "./checker.ts";
+import type { AnnotatedEvent } from "./checker.ts";
 import { onlyReordered } from "./held-replies.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
@@ -64,8 +64,8 @@ export function findBlockedAcquire(round: LockRound, name: string, span: TimeSpa
 }
 
 export const annotateBlockedAcquire = (call: AcquireSpan | undefined): AnnotatedEvent[] => [
-  [call?.execution.acquires[0]?.invoke, `${call && workerName(call.execution)} asks for the lock, which nobody holds`],
-  [call?.execution.acquires[0]?.end, `the answer: ${call?.execution.acquires[0]?.end?.outcome}`],
+  [call?.execution.acquires[0]?.invoke, "nobody holds the lock"],
+  [call?.execution.acquires[0]?.end, "the leftover key blocks it"],
 ];
 
 /**

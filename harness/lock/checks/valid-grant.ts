@@ -41,7 +41,7 @@ export const validGrantChecker: LockPropertyChecker = {
     "validity: no majority": {
       title: "The lock was granted, but its key was on too few servers",
       why: "A lock on several servers is safe only if more than half of them have its key.",
-      fix: "Count only the servers that answered OK, and grant the lock only with a majority, such as 3 of 5.",
+      fix: "Count each server once, and only if it answered OK. Grant the lock only with a majority, such as 3 of 5.",
       despiteLostWrites: true,
     },
     "validity: another's key": {
@@ -278,7 +278,9 @@ function usedUpLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   const last = tries.at(-1);
   if (!last || round.timeOf(last) - askedNs <= round.ttlMs * 1e6) return undefined;
   const { command, args, serverMs } = last.detail;
-  const isKeyOver = (readTtlMs(command, args, serverMs) ?? 1) <= 0;
+  const leftMs = readTtlMs(command, args, serverMs) ?? 1;
+  // An expiry time that was already in the past when acquire was called has another cause than the wait.
+  const isKeyOver = leftMs <= 0 && round.timeOf(last) + leftMs * 1e6 > askedNs;
   const { basis, endNs } = round.promiseOf(hold, startNs);
   if (!isKeyOver && (basis !== "validUntil" || endNs > round.timeOf(last))) return undefined;
   const what = isKeyOver

@@ -157,9 +157,8 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
     : `After an earlier call ${(threw ?? earlier).ending}`;
   const isRenewal = finding.property === "renewal";
   const cause = `${origin}, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
-  const fix = isRenewal
-    ? "Keep the renewal loop alive after an error or a release, or start a new one for each acquisition."
-    : "Reset what the lock keeps in memory, such as a flag, a promise or a closed connection, on every path out of the call (`finally`).";
+  const fix =
+    "Reset what the lock keeps in memory, such as a flag, a promise, a timer or a closed connection, on every path out of the call (`finally`).";
   // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the worker helped".
   return !isRenewal && isProvenCause(finding.diagnosis)
     ? undefined

@@ -232,7 +232,9 @@ export class DefectCollector {
    */
   private async renameAfterControl(seen: Found): Promise<boolean> {
     const { play, keepsSchedules, accepts } = this.options;
-    if (seen.kind !== "violation" || keepsSchedules || accepts || hasProvenCause(seen)) return false;
+    // A history cannot show whether the lock compared the timestamp in its key, so a run without the clock fault decides.
+    const needsControl = !hasProvenCause(seen) || seen.tag === "exclusion: worker's clock";
+    if (seen.kind !== "violation" || keepsSchedules || accepts || !needsControl) return false;
     for (const schedule of withoutEachFault(seen.schedule)) {
       const outcome = await play(schedule);
       const control =

@@ -90,6 +90,14 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
         (!hasErrors(seen) || rootOf(seen).message.includes("the job was not done"))),
   },
   {
+    tags: ["ownership: replaced"],
+    // The ownership check ignores a key that is overwritten after a slow acquire, because its holder could not rely on that lease.
+    explains: (seen) =>
+      hasRoot(seen, "exclusion: broken promise") &&
+      !rootOf(seen).diagnosis &&
+      rootOf(seen).evidence.some(({ note }) => note?.includes("'s key is replaced")),
+  },
+  {
     tags: ["renewal: ran out"],
     // Attribute two holders after a key's expiry to the known renewal bug. Near a fault, the checks report only the two holders, and
     // not the missing renewal.

@@ -17,15 +17,10 @@ const reset = (target) => [
   fault(650, "heal", { name: "reset", target }),
 ];
 
-test.each([
-  ["client:1", /^One error/],
-  ["client:2", /^Keep renewing/],
-])(
-  "the advice for a lock that stopped renewing names an error only if the holder's own connection was reset (reset of %s)",
-  (target, fix) => {
-    expect(found([renewsOnlyAtFirst, reset(target)])[0].diagnosis.fix).toMatch(fix);
-  },
-);
+test("a lock that stopped renewing is not blamed on an earlier reset of its connection", () => {
+  const { cause, fix } = found([renewsOnlyAtFirst, reset("client:1")])[0].diagnosis;
+  expect([cause, fix]).toEqual([expect.stringMatching(/^The lock sent no renewal for/), undefined]);
+});
 
 test("a finding shows what its own worker had written to stderr", () => {
   const wrote = (atMs, number, line) => worker(atMs, "stderr", { worker: number, detail: { line } });

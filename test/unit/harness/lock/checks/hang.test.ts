@@ -89,14 +89,15 @@ test("the hang check stops timing an unfinished lock call when its process dies"
 });
 
 test.each([
-  [1, "has no known cause"],
-  [60, "keeps retrying: it sent 60 commands"],
-])("the diagnosis of a release that hangs after %d commands is that it %s", (length, cause) => {
+  [1, "DELEX k1 IFEQ t1", "has no known cause"],
+  [60, "DELEX k1 IFEQ t1", "keeps retrying: it sent 60 commands"],
+  [60, "GET k1", "has no known cause"],
+])("the diagnosis of a release that hangs after %d commands %s is that it %s", (length, text, cause) => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10], release: [100] }),
     fault(90, "inject", { name: "redis-pause", target: "node:1" }),
     fault(1_400, "heal", { name: "redis-pause", target: "node:1" }),
-    ...Array.from({ length }, (_, index) => command(1_500 + 100 * index, "GET k1", { worker: 1 })),
+    ...Array.from({ length }, (_, index) => command(1_500 + 100 * index, text, { worker: 1 })),
   ]);
   expect(JSON.stringify(finding.diagnosis ?? "has no known cause")).toContain(cause);
 });

@@ -390,7 +390,7 @@ describe("the cause of two concurrent lock holders", () => {
     said([hold(1, 100, 600), hold(1, 310, 700, { ...untraced, job: "j2", asked: 300 }), commands]);
   rule(
     "two jobs that hold a lock together are diagnosed as sharing an owner token if the second acquire sent the first one's value",
-    ([number, atMs, value]) => again(sent(number, atMs, `SET k1 ${value} NX PX 1000`)),
+    ([number, atMs, value]) => again(sent(number, atMs, `SET k1 ${value} NX PX 1000`), sent(number, atMs, "GET k1")),
     [[1, 300, "t1"], "same holder"],
     [[1, 310, "t1"], "same holder"],
     [[1, 299, "t1"], BROKEN],
@@ -400,7 +400,8 @@ describe("the cause of two concurrent lock holders", () => {
   );
   rule(
     "two simultaneous holders with the same token are diagnosed as a per-process token only if they are in the same worker",
-    (number) => said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" })]),
+    (number) =>
+      said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" }), sent(number, 300, "GET k1")]),
     [1, "same holder"],
     [2, BROKEN],
   );
@@ -473,7 +474,7 @@ describe("the cause of two concurrent lock holders", () => {
         story([two, during("redis-flush", "node:1", 200)]),
         story([two, sent(1, 200, "DEL k1")]),
         story([two, sent(3, 150, "PEXPIRE k1 50")]),
-        story([hold(1, 100, 600), hold(1, 300, 700, { job: "j2", value: "t1" })]),
+        story([hold(1, 100, 600), hold(1, 300, 700, { job: "j2", value: "t1" }), sent(1, 300, "GET k1")]),
         story([
           hold(1, 100, 600, { value: TIME }),
           hold(2, 300, 700),

@@ -204,7 +204,7 @@ describe("a lost update", () => {
 });
 
 describe("a worker process", () => {
-  const { said, cause, story } = about(/^no crash$/);
+  const { said, story } = about(/^no crash$/);
   const ends = (outcome, detail) => worker(500, outcome, { worker: 1, detail });
   rule(
     "a worker process may exit or be killed, but not crash",
@@ -212,13 +212,6 @@ describe("a worker process", () => {
     ["exited", ""],
     ["killed", ""],
     ["crashed", "unplanned exit"],
-  );
-  rule(
-    "a worker's crash is diagnosed as a probable unhandled error if it printed an error and exited with code 1",
-    (detail) => cause([ends("crashed", detail)]),
-    [{ code: 1, stderr: "TypeError: x" }, has("observed: The worker printed an error")],
-    [{ code: 2, stderr: "TypeError: x" }, ""],
-    [{ code: 1, stderr: "bye" }, ""],
   );
   const MB = 2 ** 20;
   const heaps = (count, grownBytes) =>
