@@ -64,13 +64,14 @@ function describeApplicationStep(text: string, content: string, room: number): s
 
 const EPOCH_MS = /(?<![\w.])1\d{12}(?![\w])/g;
 
-/** Returns a function that writes an application's timestamps relative to the earliest one, as `T` and `T+3ms`. */
+/** Returns a function that writes an application's timestamps relative to the earliest one, as `T+0ms` and `T+3ms`. */
 export function makeTimeShortener({ needs, steps }: ConvergeFailure): (text: string) => string {
   const all = steps
     .flatMap(({ text, content, brief = content }) => `${text} ${brief}`.match(EPOCH_MS) ?? [])
     .map(Number);
   if (!needs || all.length === 0) return (text) => text;
   const firstMs = Math.min(...all);
-  const format = (ms: number): string => (ms === 0 ? "T" : `T${ms > 0 ? "+" : ""}${ms}ms`);
+  // A bare `T` would look like a placeholder for any time, and hide that two timestamps are equal.
+  const format = (ms: number): string => `T${ms >= 0 ? "+" : ""}${ms}ms`;
   return (text) => text.replace(EPOCH_MS, (time) => format(Number(time) - firstMs));
 }

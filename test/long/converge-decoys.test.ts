@@ -27,3 +27,21 @@ test("decoy: a duplicate of an idempotent request undoes a later write", async (
   const causes = describeCauses(await search("decoy-register", {}, { schedules: 400 }));
   expect(causes).toContainEqual(expect.stringMatching(/arrives twice.* request id/));
 });
+
+test.each([
+  ["load drops another replica's save", "LOST-UPDATE", /take the author/, { copies: true }],
+  ["save changes the replica", "LOST-UPDATE", /no merge, message or save/],
+  ["every second message clears the value", "LOST-UPDATE", /idempotent/],
+  ["the view keeps the replica's own write", "DIVERGED", /Break ties|winner depends/],
+  ["large increments are ignored", "LOST-UPDATE", /32/],
+  ["merge mutates another field", "DIVERGED", /mutates the replica/],
+  ["view of a document is cached", "DIVERGED", /Keep all shared data/],
+  ["loadServer ignores the save", "DIVERGED", /Acknowledge a write/],
+  ["restored server is read-only", "DIVERGED", /resend/],
+  ["a conflict drops the field", "CONCURRENT-LOSS", /deleted row/],
+])("decoy: %s", async (decoy, oracle, wrongAdvice, plan = {}) => {
+  const isAdapter = /^(load |save|every|the view|large)/.test(decoy);
+  const run = await search(isAdapter ? "adapter-decoys" : "state-decoys", { decoy }, { ops: 20, ...plan });
+  expect(run.causes.map((failure) => failure.oracle)).toContain(oracle);
+  expect(describeCauses(run).join()).not.toMatch(wrongAdvice);
+});

@@ -57,9 +57,12 @@ const earlyAcknowledgement: Rule = (_, needed) => {
   return needed.some(({ kind, region }) => kind === "restore" && region === 0)
     ? {
         cause: `${cause}, and was then restored from a backup without it.`,
-        fix: "Make clients resend the writes that a restored server lacks. If the server is never restored from an old backup, declare `survivesOldBackups: false`.",
+        fix: "If the server is never restored from an old backup, declare `survivesOldBackups: false`.",
       }
-    : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only after it is included in save()." };
+    : {
+        cause: `${cause}, and lost it in a restart.`,
+        fix: "Acknowledge a write only after save() includes it, and make load() restore it.",
+      };
 };
 
 const overlappingCalls: Rule = (_, needed) =>
@@ -71,7 +74,6 @@ const overlappingCalls: Rule = (_, needed) =>
 const copiedSave: Rule = (_, needed) =>
   needed.some(({ kind }) => kind === "copy") && {
     cause: "The failure requires a saved state that is loaded under another id.",
-    fix: "In load(), take the author from `context.id`, and resume counters and clocks from the saved state.",
   };
 
 const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
@@ -89,9 +91,8 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   const kinds = needed.map(({ kind }) => kind);
   const isAlone = kinds.filter((kind) => kind === "operation").length === 1 && kinds.includes("clock");
   if (!isAlone || (oracle !== "LOST-UPDATE" && oracle !== "ADD-LOST")) return undefined;
-  if (steps[failedAt]?.kind === "restart") {
-    return { cause: "load() drops the write, but only after a wall clock has jumped.", fix: TAKE_SAVED_STAMP };
-  }
+  if (steps[failedAt]?.kind === "restart")
+    return { cause: "load() drops the write, but only after a wall clock has jumped." };
   return (
     steps[failedAt]?.kind === "deliver" && {
       cause: "receive() accepts the message and drops its write, but only after a wall clock has jumped.",
@@ -99,9 +100,6 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
     }
   );
 };
-
-const TAKE_SAVED_STAMP =
-  "Restore the saved timestamp unchanged. Check clock drift only on timestamps from other replicas.";
 
 const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");
@@ -144,10 +142,7 @@ const tie: Rule = ({ oracle, fieldType }, needed) => {
   const isTie = one?.l !== undefined && one.l === other?.l && one.c === other.c && more.length === 0;
   const differs = oracle === "DIVERGED" || oracle === "NOT-COMMUTATIVE";
   if (!isTie || !differs || (fieldType !== "register" && fieldType !== "map")) return undefined;
-  return {
-    cause: `Both writes have the timestamp (${one.l}, ${one.c}), and the winner depends on which replica merges them.`,
-    fix: "Break ties with a value that is the same on every replica, such as the writer's id.",
-  };
+  return { cause: `Both writes have the timestamp (${one.l}, ${one.c}).` };
 };
 
 const cutTo32Bits: Rule = ({ fieldType, expected, actual }) => {
@@ -184,10 +179,7 @@ const RULES: readonly Rule[] = [
 
 const loadAfterClockStep: Rule = ({ actual }, needed) =>
   actual.startsWith("load() threw") &&
-  needed.some(({ kind }) => kind === "clock") && {
-    cause: "load() throws only after a wall clock has jumped.",
-    fix: TAKE_SAVED_STAMP,
-  };
+  needed.some(({ kind }) => kind === "clock") && { cause: "load() throws only after a wall clock has jumped." };
 
 const undeclaredGuard: Rule = ({ actual }, needed) =>
   /^(receive|apply)\(\) threw .*(drift|skew|clock|future)/i.test(actual) &&
@@ -287,16 +279,8 @@ function diagnoseByMessages({ oracle, about, steps }: ConvergeFailure): LikelyCa
   return undefined;
 }
 
-/** Returns debugging advice for a sync option, such as `merge`, that received a change but left the replica unchanged. */
-function adviseOnMember(member: string): string[] {
-  if (member === "sync") return [];
-  if (member === "merge" || member === "receive")
-    return [`Check that ${member}() mutates the replica: its return value is ignored.`];
-  return [`Keep all shared data in the document that ${member}() returns.`];
-}
-
 function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
-  const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
+  const { needs = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   const absence = steps.find(({ kind }) => kind === "absence");
   const backlog = steps.find(({ kind }) => kind === "backlog");
   if (backlog) {
@@ -315,12 +299,8 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: `${keepRemovals}If you support only shorter absences, declare the longest as \`maxOfflineMs\`.`,
     };
   }
-  if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined) {
-    return {
-      cause: "Two actions were concurrent, and left a row without a field that neither removes by itself.",
-      fix: "If an edit arrives for a deleted row, either ignore the edit or restore the whole row.",
-    };
-  }
+  if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined)
+    return { cause: "Two actions were concurrent, and left a row without a field that neither removes by itself." };
   if (oracle === "LOST-DURING-SYNC") {
     return {
       cause:
@@ -353,13 +333,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
     };
   }
   if (faults.length > 0) return joinCauses(faults);
-  if (oracle === "DIVERGED" && eventsAfter <= 1) {
-    const hadNoEffect = steps.every(({ received, changes = [] }) => !received || changes.length === 0);
-    return {
-      cause: "The failure occurs without any conflict or fault.",
-      fix: hadNoEffect && !hasServer ? syncsBy.flatMap(adviseOnMember).join(" ") || undefined : undefined,
-    };
-  }
+  if (oracle === "DIVERGED" && eventsAfter <= 1) return { cause: "The failure occurs without any conflict or fault." };
   if (oracle === "CALM-RUN")
     return { cause: "The failure depends only on when the syncs run, not on a conflict or a fault." };
   if (oracle !== "SYNC-CHANGED" || failure.about === TEMPORARY_REVERT) return undefined;

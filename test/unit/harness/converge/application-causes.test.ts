@@ -41,20 +41,6 @@ test("the advice for a sync failure suggests the syncChangesView option only if 
   expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).toBeUndefined();
 });
 
-test.each([
-  [["sync"], []],
-  [["merge"], ["merge()"]],
-  [["receive", "sync"], ["receive()"]],
-  [["yjs"], ["yjs()"]],
-  [undefined, []],
-])(
-  "the advice for diverged replicas names only sync functions that the app defines (app syncs by %j, advice names %j)",
-  (syncsBy, named) => {
-    const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
-    expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
-  },
-);
-
 test("among a CRDT's failures, one that needs no fault is reported first, even if it is rarer and has a longer counterexample", () => {
   const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");
   const failures = [failureOf(["add()", "loss"]), failureOf(["add()", "clock"], "VIEW-CHECK"), plain];

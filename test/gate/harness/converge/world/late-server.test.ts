@@ -80,7 +80,7 @@ test("a sync server that acknowledges unflushed writes fails, and the counterexa
     "fra restarts from what it saved",
   ]);
   expect(failure).toMatchObject({ oracle: "LOST-UPDATE", region: 0 });
-  expect(diagnose(failure).fix).toBe("Acknowledge a write only after it is included in save().");
+  expect(diagnose(failure).fix).toBe("Acknowledge a write only after save() includes it, and make load() restore it.");
   expect(replayRecording(early, failure.recording).steps).toEqual(failure.steps);
   expect(replayRecording(engine({}), failure.recording).oracle).toBe("");
 });
