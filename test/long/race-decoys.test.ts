@@ -18,6 +18,9 @@ test("each decoy gets the fix that suits it", async () => {
   const options = ["--virtual", "--seed", "1", "--faults", "none", "--scenario", scenario, "--postgres", schema];
   const { stdout } = await startHarness(["app", ...options, "--json", "--", "node", server], folderForTest());
   const { counterexample, further } = JSON.parse(stdout);
+  const upgrade = [counterexample, ...further].find(({ kind }) => kind.startsWith("upgrade"));
+  expect(JSON.stringify(upgrade)).toContain("Deadlock");
+  expect(JSON.stringify(upgrade)).not.toContain("same order");
   const fixes = Object.fromEntries([counterexample, ...further].map(({ kind, fix }) => [kind.split(" ")[0], fix]));
   for (const [action, fix] of Object.entries(FIX_BY_ACTION)) expect.soft(fixes[action], action).toMatch(fix);
 });

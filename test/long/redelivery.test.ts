@@ -83,6 +83,16 @@ describe("delivering a queued job twice", () => {
   });
 
   test.each([
+    ["STYLE=marker-of-each-run", /check whether the job/i],
+    ["STYLE=checks-twice", /did not repeat its check|check whether the job/i],
+    ["STYLE=renews-another-key LEASE_MS=300 REST_MS=600", /renew it while/],
+  ])("decoy: %s", async (variables, wrongAdvice) => {
+    const { exitCode, said, counterexample } = await run(variables);
+    expect(exitCode, said).toBe(1);
+    expect(`${counterexample.message} ${counterexample.fix}`).not.toMatch(wrongAdvice);
+  });
+
+  test.each([
     ["QUEUE=table STYLE=claim", []],
     ["QUEUE=bullmq STYLE=lock-and-check", [LEASE, DEATH]],
     ["QUEUE=list STYLE=lock-for-ever", [LEASE, DEATH]],

@@ -7,7 +7,7 @@ import { runWorkerTest } from "../support/run-worker-test.ts";
 vi.setConfig({ testTimeout: 900_000 });
 
 function runOrders(handler: string, fault: string, isFixed: boolean, ...more: string[]) {
-  const source = ["latest", "early"].includes(handler)
+  const source = ["latest", "early", "lateStatus", "busy"].includes(handler)
     ? ["--start", `node orders.mjs ${handler} add {id}`]
     : ["--bullmq", "orders"];
   const options = [...source, "--only-faults", fault, "--env", `FIXED=${Number(isFixed)}`, ...more];
@@ -34,6 +34,24 @@ test.each([
   const fixed = await runOrders(handler, fault, true);
   expect(fixed.exitCode, fixed.text).toBe(0);
   expect(fixed.rows, fixed.text).toEqual([fault === "worker-kill" ? "not guaranteed: repeated" : "passed: once"]);
+});
+
+// A decoy has the symptom of a well-known mistake, but another cause, and already follows the usual advice.
+test.each([
+  ["lateStatus", "second-job", "retry until its data exists"],
+  ["busy", "second-job", "its own jobId"],
+  ["backsOff", "provider-error", "Treat 429"],
+  ["markers", "worker-kill", "marker after each"],
+  ["summary", "provider-error", "Keep what the call"],
+])("decoy: %s", async (handler, fault, wrongAdvice) => {
+  const { exitCode, text } = await runOrders(handler, fault, false);
+  expect(exitCode, text).toBe(1);
+  expect(text).not.toContain(wrongAdvice);
+});
+
+test("a busy lock that ends the job's retry is one defect", async () => {
+  const { result, text } = await runOrders("skipsIfBusy", "worker-kill", false);
+  expect(result.findings, text).toMatchObject([{ story: { fix: expect.stringContaining("postpone the job") } }]);
 });
 
 test.each([

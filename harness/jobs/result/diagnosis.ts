@@ -104,7 +104,7 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   const mistakes = [
     findDoubleEnqueue(commands, holds),
     findChangedIdempotencyKey(first, second),
-    findCheckThenActRace([first, second], commands),
+    findKeyMissedTwice([first, second], commands),
   ];
   const causes = [...mistakes, taken].filter((cause) => cause !== undefined);
   const again =
@@ -148,7 +148,7 @@ function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${formatNanoseconds(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
     const message = `${capitalizeFirstWord(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
-    return { class: "lock removed by another", message };
+    return { class: release.detail.checked ? "unexplained" : "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
   // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may expire before the signal is sent.
@@ -167,8 +167,9 @@ function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
   const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
-    const message = `${capitalizeFirstWord(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
-    return { class: "renewal stopped", message, fault };
+    const hasStopped = renewal.atNs < ended.atNs;
+    const message = `${capitalizeFirstWord(describeExit(ended))}. It continued its job${hasStopped ? ", but stopped renewing the lock while it shut down" : ""}. ${handOver}`;
+    return { class: hasStopped ? "renewal stopped" : "lock too short", message, fault };
   }
   if (ended)
     return {
@@ -240,6 +241,8 @@ function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly Lo
   const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
   const first = adds.find((one) => second && placeOf(one) === placeOf(second));
   if (!first || !second) return undefined;
+  // A worker that pushes the producer's job after it was dequeued is returning it, as a sweep for dead workers does.
+  if (first.worker === 0 && second.worker > 0 && takes.some(({ atNs }) => atNs < second.atNs)) return undefined;
   // If both enqueuing processes held a job lock, a parent job ran twice and enqueued this one twice. Otherwise the cause may be a retried API request.
   const isFromJob = [first, second].every((add) =>
     holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
@@ -263,8 +266,8 @@ function findChangedIdempotencyKey(first: EffectEvent, second: EffectEvent): Cau
   return { class: "new key", message: `The two requests had different Idempotency-Keys: ${one} and ${other}.` };
 }
 
-/** Detects a check-then-act race: both processes found the job's key missing, and neither wrote it before its effect. */
-function findCheckThenActRace(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
+/** Finds a key that both runs of a job found missing, and wrote only later. It may be a "done" marker, or a cache. */
+function findKeyMissedTwice(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
   const misses = commands.filter((one) => one.detail.does === "reads" && /^(nil|0)$/.test(`${one.detail.reply}`));
   const [one, other] = effects.map((effect) =>
     misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),

@@ -60,8 +60,8 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "lock too short": {
     title: "The lock expired while its holder was working",
-    why: "The job took longer than the lease, and nobody renewed the lock.",
-    fix: "Renew the lock while the job runs, or use a lease that is longer than the longest job.",
+    why: "The job took longer than the lease, and no renewal arrived in time.",
+    fix: "Renew the lease well before it ends, or use one that is longer than the longest job.",
   },
   "lock removed by another": {
     ...STOLEN_LOCK_TEXTS,
@@ -99,8 +99,8 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Renew the locks until the last job has ended. If a library does the renewing, look for a newer version.",
   },
   "check then act": {
-    title: "A check-then-act race let a job run twice",
-    why: "The key that marks the job as done is written only after the effect. Until then, every check reports that the job is not done.",
+    title: "A job ran twice, and both runs found the same key missing",
+    why: "The key is written only after the effect, so it cannot prevent a second run until then.",
   },
   "without any fault": { title: "Jobs run twice even without faults", why: UNKNOWN_CAUSE_TEXT },
   unexplained: { title: "Jobs were done twice", why: UNKNOWN_CAUSE_TEXT },

@@ -42,6 +42,12 @@ function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undef
   );
 }
 
+/** Whether the retries after two crashes both stopped at the same earlier write, such as a lock. Both then show one mistake. */
+export function isBlockedAlike(one: FailedStep, other: FailedStep): boolean {
+  const [first, second] = [one, other].map(findBlockingWrite);
+  return first !== undefined && second !== undefined && readTarget(first) === readTarget(second);
+}
+
 /** How a job gets further attempts in the queues that give a dead worker's job none of their own. */
 const RETRY_OPTIONS: Readonly<Record<string, string>> = {
   "pg-boss": "Send the job with a `retryLimit`. pg-boss also uses a retry to take back a dead worker's job.",

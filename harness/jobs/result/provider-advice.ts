@@ -2,12 +2,11 @@
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import { adviseOnCallInFlight, nameProvider, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { formatJobTitle, HARMS } from "../findings.ts";
+import type { FailedStep } from "./crash-steps.ts";
 
 const RECORD_PROGRESS =
   'Give each call its own idempotency key, or set a "done" marker after each, so that a retry skips the calls that succeeded.';
 const RETRY_RATE_LIMIT = "Treat 429 like a 5xx status: throw an error that the queue retries.";
-const KEEP_INPUT =
-  "Keep what the call is built from until the call has succeeded, so that a retry sends the same content.";
 
 /** The names of the calls that a step lost or repeated. An effect whose name varies between runs has none. */
 export const listAffectedCalls = ({ affected = [] }: CrashStep): string[] =>
@@ -17,15 +16,24 @@ export const listAffectedCalls = ({ affected = [] }: CrashStep): string[] =>
 export const describeRefusals = (calls: readonly string[]): string =>
   `${nameProvider(calls)} refuses with ${calls.length > 0 && calls.every((call) => call.startsWith("mail to ")) ? 451 : "503, then with 429"}`;
 
+/** Whether the job stored something after a call and before the fault, which may be the marker for that call. */
+function recordsProgress({ timeline = [] }: CrashStep): boolean {
+  const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);
+  const callAt = timeline.findIndex(({ text }) => /^(POST|PUT|PATCH) /.test(text));
+  return (
+    callAt >= 0 && timeline.slice(callAt, faultAt).some(({ text }) => /^(SET|SADD|HSET|INSERT|UPDATE)/i.test(text))
+  );
+}
+
 /** The fix for a step that failed because of how the job calls its providers. Undefined if the cause lies elsewhere. */
-export function adviseOnCalls(step: CrashStep): string | undefined {
+export function adviseOnCalls(step: FailedStep): string | undefined {
   const { outcome, refusal, repeatsEarlierCalls, differences = [] } = step;
   if (outcome === "key reused") return REUSED_KEY_FIX;
-  if (outcome === "wrong content") return KEEP_INPUT;
   // A rate limit is injected only after the job has survived a 503.
-  if (refusal === 429 && outcome !== "repeated") return RETRY_RATE_LIMIT;
+  if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")
+    return RETRY_RATE_LIMIT;
   if (outcome !== "repeated") return undefined;
-  if (repeatsEarlierCalls) return RECORD_PROGRESS;
+  if (repeatsEarlierCalls) return recordsProgress(step) ? undefined : RECORD_PROGRESS;
   const [call] = listAffectedCalls(step);
   return call === undefined || differences.length > 0 ? undefined : adviseOnCallInFlight(call);
 }

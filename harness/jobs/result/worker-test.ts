@@ -27,6 +27,8 @@ import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { getSituation } from "../situations.ts";
 import type { DefectiveJob } from "../stepped/source/first-run.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
+import type { FailedStep } from "./crash-steps.ts";
+import { isBlockedAlike } from "./loss-advice.ts";
 import { mergeProperties } from "./merge-properties.ts";
 import {
   describeCallInFlight,
@@ -237,6 +239,13 @@ function listProperties(
   return [...ofRedelivery, ...violated, coverage];
 }
 
+/** The first failed step with each outcome. A half-done job is no defect of its own if its retry stopped where a lost job's did. */
+function pickShownSteps(failed: readonly FailedStep[]): FailedStep[] {
+  const lost = failed.find(({ outcome }) => outcome === "lost");
+  const distinct = failed.filter((step) => step.outcome !== "half-done" || !lost || !isBlockedAlike(lost, step));
+  return [...groupBy(distinct, ({ outcome }) => outcome).values()].map(([step]) => step!);
+}
+
 function listFindings(
   { replay, replayAll }: AppResult,
   plan: AppPlan,
@@ -255,8 +264,8 @@ function listFindings(
         : replayAll?.replace("harness app", `harness app --only-faults ${fault}`),
   });
   const ofJob = STAGED_FAULTS.flatMap((fault) =>
-    [...groupBy(listSteps(seen, fault).filter(isCrashFailure), ({ outcome }) => outcome).values()].map(([step]) => {
-      const explained = explainWorkerFailure(fault, step!, context);
+    pickShownSteps(listSteps(seen, fault).filter(isCrashFailure)).map((step) => {
+      const explained = explainWorkerFailure(fault, step, context);
       // Known findings name the property. The runs with timed trials have one for recovery, and the others do not.
       const property = explained.check === "recovery" && !plan.workerFaults ? "recovery" : guarantee;
       return { ...explained, ...locate(fault), property };

@@ -16,7 +16,7 @@ export function describeDeadlock(entries: readonly RecordedTimelineEntry[]): str
     .filter((wait) => wait !== own && overlapMs(wait) > 0)
     .sort((a, b) => overlapMs(b) - overlapMs(a));
   const rival = other ? `\`${other.command.text}\`` : "another statement";
-  return `Deadlock: \`${aborted.text}\` and ${rival} waited for each other, and PostgreSQL aborted the first. Lock rows in the same order everywhere, for example by sorting their ids.`;
+  return `Deadlock: \`${aborted.text}\` and ${rival} waited for each other, and PostgreSQL aborted the first.`;
 }
 
 interface StatementWait {

@@ -18,6 +18,8 @@ import type { Profiler } from "./profiler.ts";
 
 const MAX_ADVISED_PROVIDERS = 2;
 
+const isRead = (verb: string): boolean => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
+
 const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
   nearest.data.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
 
@@ -55,6 +57,10 @@ function findCause(
   const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
   const fix = suggestIdempotencyFix(ruling, steps);
+  // A job that reads something right after taking its lock may already check whether it is done.
+  const afterLock = lock && steps.slice(lock.takenAt + 1).find(({ at }) => !/^BEGIN/i.test(at.command));
+  const unlessChecked = (advice: string): string =>
+    afterLock && isRead(afterLock.at.command.split(" ", 1)[0]!) ? fix : advice;
   if (mode === "redelivered-and-killed")
     return {
       cause: "The second worker skipped the job but acknowledged it.",
@@ -66,7 +72,7 @@ function findCause(
     const freed = mode === "redelivered-late" ? "has expired" : "is free again";
     return {
       cause: `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery.`,
-      fix: "While holding the lock, check whether the job is already done.",
+      fix: unlessChecked("While holding the lock, check whether the job is already done."),
     };
   }
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
@@ -75,8 +81,8 @@ function findCause(
   if (pause.name === LONG_PAUSE) return { cause: `The first worker continued after ${lock.name} had expired.`, fix };
   if (pausedAt <= lock.takenAt)
     return {
-      cause: `The first worker had not yet taken ${lock.name}, and did not repeat its check afterwards.`,
-      fix: "Check whether the job is done after you acquire the lock.",
+      cause: `The first worker took ${lock.name} only after the second had done the job.`,
+      fix: unlessChecked("Check whether the job is done after you acquire the lock."),
     };
   if (pausedAt > lock.releasedAt)
     return {
@@ -87,7 +93,7 @@ function findCause(
   if (lock.ttlMs !== undefined && heldMs > lock.ttlMs)
     return {
       cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job takes ${formatDuration(heldMs)} to reach its ${step}.`,
-      fix: "Give the lock a TTL that outlasts the slowest job, or renew it while the job runs.",
+      fix: "Give the lock a TTL that outlasts the slowest job, or extend that key before it expires.",
     };
   if (run.outcome?.redelivery === "waited")
     return {
@@ -108,7 +114,6 @@ export function findDuplicatedLine(
   const harmed = nearest.data.map(({ table, host }) => host ?? table);
   const isHarmed = (name: string) =>
     [name, toKeyTableName(name), name.split(".").at(-1)!].some((one) => harmed.includes(one));
-  const isRead = (verb: string) => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
   const hasCalls = nearest.data.some(({ source }) => source === "calls");
   const writes = skipHelperStackFrames(entries).filter(
     ({ kind, text, touches = [] }) =>

@@ -12,8 +12,8 @@ export function explainJobPair(profiler: Profiler, { schedule, run }: JudgedRun)
   const { overlap, reusedKeys = [], deduplicatedCalls = [] } = run.outcome!;
   if (mode === "overtaken")
     return {
-      cause: "The producer adds the job before its own data is stored.",
-      fix: "Add the job after the commit, or make the job retry until its data exists.",
+      cause: "The producer adds the job before its own last write.",
+      fix: "Add the job after the commit, or after the producer's last write.",
     };
   if (mode === "consecutive-jobs" && reusedKeys.length + deduplicatedCalls.length > 0)
     return {

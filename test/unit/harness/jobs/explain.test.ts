@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { assembleAppResult } from "../../../../harness/jobs/result/assemble-result.ts";
+import { appFindingTexts } from "../../../../harness/jobs/result/finding-texts.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { CALM, judgeStories, mark } from "./judge-stories.ts";
 import { roundOf } from "./story.ts";
@@ -188,6 +189,50 @@ describe("a job that ran twice", () => {
     expect(judge(undefined, {}, `${calm};; ${waited}`).verdict).toBe("unknown");
     expect(judge(undefined, {}, `${calm};; ${waited.replace("600", "300")}`).verdict).toBe("failed");
   });
+});
+
+// A decoy has the symptom of a well-known mistake, but another cause, and already follows the usual advice.
+test.each([
+  [
+    "renewed too rarely",
+    `${lockOf7};; 150 1 renews lock:7 1000;; ${takeOver};; 1300 1 does 7`,
+    /nobody renewed|Renew the lock while/,
+  ],
+  [
+    "an atomic release with a shared token",
+    `1 0 adds 7;; 100 1 locks lock:7 1000 t;; 150 1 does 7;; 155 3 locks lock:8 1000 t;; 160 3 unlocks lock:7;; ${takeOver}`,
+    /without an atomic check|Compare and delete/,
+  ],
+  [
+    "added once, and requeued by a sweep",
+    "1 0 adds a7;; 1 0 LPUSH waiting a7 -> :1;; 3 1 RPOP waiting -> a7;; 4 3 LPUSH waiting a7 -> :1;; 5 2 RPOP waiting -> a7;; 6 1 does a7;; 7 2 does a7",
+    /Give each job an id/,
+  ],
+  [
+    "renewed after SIGTERM, but too rarely",
+    `${toldToEnd};; 150 1 renews lock:7 1000`,
+    /stopped renewing|Renew the locks/,
+  ],
+  [
+    "a crash between a cache miss and its write",
+    `1 0 adds 7;; 100 1 GET price:7 -> nil;; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 160 1 is killed
+     2100 2 GET price:7 -> nil;; 2150 2 does 7;; 2160 2 SET price:7 5 EX 60`,
+    /check-then-act|marks the job as done/,
+  ],
+  [
+    "a cache miss in each of two deliveries",
+    `1 0 adds 7;; 100 1 GET price:7 -> nil;; 110 0 fault worker-stop worker:1 3000;; 2100 2 GET price:7 -> nil
+     2150 2 does 7;; 2160 2 SET price:7 5 EX 60;; 3150 1 does 7;; 3160 1 SET price:7 5 EX 60`,
+    /marks the job as done/,
+  ],
+  [
+    "redelivered, and then skipped",
+    `${popped};; 110 0 fault worker-kill worker:1;; 110 1 is killed;; 900 2 BLPOP waiting 0 -> waiting 7`,
+    /does not redeliver|Keep a job in its queue/,
+  ],
+])("decoy: %s", (_, story, wrongAdvice) => {
+  const { first } = judge(story);
+  expect(JSON.stringify([first.message, appFindingTexts[first.class]])).not.toMatch(wrongAdvice);
 });
 
 describe("checking a queue's delivery guarantee against recorded events", () => {
