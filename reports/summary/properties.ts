@@ -80,6 +80,8 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
 /** The properties that a table of situations shows row by row. A tick for "exactly once" would contradict a repeat that is not guaranteed. */
 const OF_SITUATIONS = / once$|^(idempotent|each fault)$/;
 
+const joinLines = (text: string): string => text.replace(/\s*\n\s*/g, " ");
+
 /** Builds the property table. Undefined for results without properties, such as comparisons. */
 export function propertyTableOf(
   result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "known">,
@@ -97,7 +99,7 @@ export function propertyTableOf(
   const rowOf = (property: Property): PropertyRow => ({
     name: escapeAndTruncate(propertyDisplayName(property.name)),
     state: isKnownViolation(property) ? "known violation" : property.state,
-    detail: property.state === "held" ? testedText([property]) : escapeAndTruncate(property.message, 1500),
+    detail: property.state === "held" ? testedText([property]) : escapeAndTruncate(joinLines(property.message), 1500),
     defects: listDefectsOf(property),
     evidence:
       property.state === "violated" && listDefectsOf(property).length === 0

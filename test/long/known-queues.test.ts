@@ -60,8 +60,8 @@ test.each([
   expect([exitCode, text.includes("Stop pg-boss")], text).toEqual([code, isAdvised]);
 });
 
-test("a job that outlasts its lock is blamed on the TTL", async () => {
-  const { exitCode, text } = await run("outlastsLock", "redeliver");
+test.each(["outlastsLock", "outlastsAwaitedLock"])("the job %s is blamed on its lock's TTL", async (handler) => {
+  const { exitCode, text } = await run(handler, "redeliver");
   expect(text).toMatch(/had expired\. Its TTL is 1 s/);
   expect(exitCode).toBe(1);
 });

@@ -89,10 +89,11 @@ function findCause(
       cause: `The first worker had released ${lock.name} before its ${step}, so the second took it.`,
       fix: "Release the lock last.",
     };
-  const heldMs = (steps[pausedAt]?.atMs ?? 0) - (steps[lock.takenAt]!.atMs ?? 0);
+  // The lock may expire after the pause, so the job's whole work under it counts.
+  const heldMs = (steps[lock.releasedAt - 1]!.atMs ?? 0) - (steps[lock.takenAt]!.atMs ?? 0);
   if (lock.ttlMs !== undefined && heldMs > lock.ttlMs)
     return {
-      cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job takes ${formatDuration(heldMs)} to reach its ${step}.`,
+      cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job needs it for ${formatDuration(heldMs)}.`,
       fix: "Give the lock a TTL that outlasts the slowest job, or extend that key before it expires.",
     };
   if (run.outcome?.redelivery === "waited")
