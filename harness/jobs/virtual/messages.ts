@@ -65,7 +65,7 @@ export function describeFailure(service: Service, record: AppRecord, harm: Failu
 
 /** Advice for a duplicate, by the guarantee that the program must keep. Losses have too many causes for any. */
 export function suggestFix({ guarantee }: AppRecord, { kind, trial }: Failure, service: Service): string | undefined {
-  if (kind !== "twice" || trial.graceful || wasPausedWhenCronWasDue(service)) return undefined;
+  if (kind !== "twice" || trial.graceful || trial.isOrdinary || wasPausedWhenCronWasDue(service)) return undefined;
   return chooseJobFix(HARMS.repeated.check, undefined, guarantee);
 }
 

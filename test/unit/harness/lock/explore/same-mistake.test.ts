@@ -47,6 +47,13 @@ test("once the search has found that a worker's jobs share one token, it blames 
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
+test("a known overwrite explains two holders only if a key was overwritten", () => {
+  const known = seen(["ownership: replaced", TWO_HOLDERS], ["delay-request"]);
+  const overlap = (note) => seen([TWO_HOLDERS], ["redis-pause"], {}, [{ ...command(5, "SET k1 t2 XX"), note }]);
+  expect(isSymptomOfSameBug(overlap("worker 1's key is replaced"), known)).toBe(true);
+  expect(isSymptomOfSameBug(overlap("worker 1's key is expired"), known)).toBe(false);
+});
+
 test("once the search has found an early release, it blames that bug for a deleted key or a job's unhandled error, but not for an expired key or a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
