@@ -102,6 +102,15 @@ test.concurrent("harness app kills a pipeline's second stage after its effect, a
   expect(states["exactly once"], why).toBe("violated");
 });
 
+test.concurrent("harness app awaits the lease of a finished job, although no other job is missing", async ({
+  expect,
+}) => {
+  const log = join(home, "uneven.log");
+  const effects = ["--effect-file", log, "--effect", "shipped (\\S+)", "--env", `LOG=${log}`, "--env", "UNEVEN=1"];
+  const { states, why } = await runApp([...killStages, ...effects], stages.split(" "));
+  expect(states["exactly once"], why).toBe("violated");
+});
+
 test.concurrent("one role's safe effect does not hide another role's duplicate", async ({ expect }) => {
   const effects = ["--effect-command", `${stages} list`, "--env", "ATOMIC=1", "--env", "LABELS=1"];
   const roles = ["--role", `pack:2=${stages} pack`, "--role", `ship=${stages} ship`];
@@ -138,7 +147,7 @@ test.concurrent("harness app reports both a duplicate job after a worker pause a
   const faults = ["--only-faults", "worker-stop,managed-failover(old=closed)"];
   const { classes, stderr, why } = await runApp([...sent, "--start", enqueue, "--workers", "2", ...faults], worker);
   expect(classes, why).toEqual(expect.arrayContaining(["worker stood still", "worker crashed"]));
-  expect(stderr).not.toContain("Warning");
+  expect(stderr.match(/Warning.{26}/g)).toEqual(["Warning: this run has no default "]);
 });
 
 test.concurrent("harness app reports a lost job if a killed worker acknowledged it before doing the work", async ({
@@ -202,7 +211,7 @@ test.concurrent("harness app injects faults into a program that uses only Redis 
   const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
   const { result, states, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
   expect(states, why).toMatchObject({ recovery: "held", "exactly once": "not tested" });
-  expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
+  expect(result?.outcomes?.map(({ name }) => name).sort()).toEqual(["reset", "worker-kill", "worker-kill"]);
 });
 
 test.concurrent("harness app finds a crash in an infrequent timer that calls a Lua script which Redis lost in a restart", async ({

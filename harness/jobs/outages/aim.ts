@@ -168,6 +168,7 @@ async function injectInJob(state: Injections, worker: HeldWorker, aim: TargetedF
     : await advanceToFaultPoint(state, worker, aim, isKill);
   const steppedEffect = canKillCauseViolatingDuplicate(testbed) ? effect : undefined;
   if (steppedEffect && steppedEffect !== "own") state.premature.push(aim);
+  if (steppedEffect === "own") testbed.hasCutOffAcknowledgement = true;
   if (isKill) await worker.dropRequests();
   await testbed.observation.caughtUp();
   const holds = worker.listHeldLocks();

@@ -1,7 +1,7 @@
 // Detects whether jobs are progressing, stuck or finished.
 
 import { waitUntil } from "../../service/clock.ts";
-import { lacksEffect } from "../judge/guarantee.ts";
+import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
 /** How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts. */
@@ -18,10 +18,11 @@ export const missingJobWaitMs = ({ expected, clock }: TrialTestbed): number =>
   (MISSING_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
 /** Counts the waiting and running jobs in each Redis key. Returns none if a server does not respond. */
-export const readQueueSizes = (
-  { stored }: TrialTestbed,
-  areJobsMissing: boolean,
-): Promise<ReadonlyMap<string, number>> => stored.open({ areJobsMissing }).catch(() => new Map());
+export function readQueueSizes(testbed: TrialTestbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> {
+  // A job that was killed before its acknowledgement can wait in any set, just as a missing one can.
+  const awaitsRepeat = testbed.hasCutOffAcknowledgement === true && !testbed.ledger().some(isRepeated);
+  return testbed.stored.open({ areJobsMissing: areJobsMissing || awaitsRepeat }).catch(() => new Map());
+}
 
 /** Whether a running worker holds a per-job lock. A leader-election lock does not count, because it is held even without a job. */
 export function holdsJobLock(testbed: TrialTestbed): boolean {

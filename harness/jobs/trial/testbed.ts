@@ -50,6 +50,8 @@ export interface TimeControl {
 }
 
 export interface TrialTestbed {
+  /** True once a kill has hit between a job's effect and its acknowledgement. */
+  hasCutOffAcknowledgement?: boolean;
   /** Advances the fake clock, to see whether a missing job is redelivered later. Absent in simulations, and if Holdfast submits no jobs, as with a scheduler. */
   timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
