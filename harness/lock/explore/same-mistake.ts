@@ -1,5 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import { findingTag, isProvenCause, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
+import { CLIENT_DEFECT_TAG } from "../checks/client-defect.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
@@ -15,11 +16,16 @@ export interface FindingGroup {
 }
 
 /** True if `seen` is only another symptom of the `known` defect. */
-export const isSymptomOfSameBug = (seen: FindingGroup, known: FindingGroup): boolean =>
-  isConsequence(seen, known) ||
-  hasSameFix(seen, known) ||
-  (waitsForServers(known) && waitsForServers(seen)) ||
-  MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
+export function isSymptomOfSameBug(seen: FindingGroup, known: FindingGroup): boolean {
+  // A client library's defect is not the lock's, even if it does the same harm.
+  if (seen.tag === CLIENT_DEFECT_TAG) return false;
+  return (
+    isConsequence(seen, known) ||
+    hasSameFix(seen, known) ||
+    (waitsForServers(known) && waitsForServers(seen)) ||
+    MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known))
+  );
+}
 
 /** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
 export const isCausedByExpiredLease = (seen: FindingGroup): boolean =>

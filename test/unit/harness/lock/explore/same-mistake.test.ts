@@ -120,3 +120,9 @@ test("the lock search attributes a lost job to an earlier bug that needs no faul
   const tags = ["renewal: ran out", "lost work: never executed"];
   expect([[], ["reset"]].map((faults) => isSymptomOfSameBug(beside, seen(tags, faults)))).toEqual([true, false]);
 });
+
+test("a client library's defect is not merged into a lock that fails open", () => {
+  const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
+  const ofClient = seen(["hang: replies out of step", "validity: no key", TWO_HOLDERS], ["lose-reply"]);
+  expect(isSymptomOfSameBug(ofClient, known)).toBe(false);
+});
