@@ -49,6 +49,7 @@ test.each([
       repeated,
       [],
       [],
+      [],
     ]);
   },
 );
