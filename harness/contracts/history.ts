@@ -150,6 +150,8 @@ export type TraceDetail =
       client: string;
       /** The worker that sent the command, or called its script. Absent: not known. */
       worker?: number | undefined;
+      /** When the sender opened its connection, ns. A command may reach the server after its process has died. Absent: not known. */
+      connectedNs?: number | undefined;
       /** The server ran the command at most this long before the time of the event, ns. Absent: `serverMs` tells when it did. */
       timeErrorNs?: number | undefined;
       /** `file:line` of the call that sent the command or its script. Only the defects of a search have it. */

@@ -59,6 +59,7 @@ function lacksOk(round: LockRound, hold: LockHold): boolean {
   const mayBeConfirmed = (entry: KeyLifetime): boolean =>
     (round.holderOf(entry) ?? hold) === hold &&
     (entry.written.worker ?? execution.worker) === execution.worker &&
+    !round.isOfKilledProcess(entry, execution) &&
     entry.startNs >= asking.startNs - errorNs &&
     entry.startNs <= lastReplyNs(hold) + errorNs + round.errorNs;
   // The worker's last reply may belong to another command, such as the handshake of a new connection.

@@ -21,6 +21,7 @@ import {
   reconstructKeyStates,
 } from "../../history/keys.ts";
 import {
+  findWorkerIncarnation,
   indexRoundEvents,
   type JobExecution,
   type RoundIndex,
@@ -149,6 +150,13 @@ export class LockRound {
 
   holderOf(entry: KeyLifetime): LockHold | undefined {
     return this.holders.get(entry);
+  }
+
+  /** True if a killed process of the job's worker asked for the entry. A fault can delay its command until its replacement acquires. */
+  isOfKilledProcess({ written, requestedBy }: KeyLifetime, { worker, incarnation }: JobExecution): boolean {
+    const { connectedNs } = (requestedBy ?? written.event).detail;
+    const killed = findWorkerIncarnation(this.index, { worker, incarnation: incarnation - 1 })?.killed;
+    return connectedNs !== undefined && killed !== undefined && connectedNs <= killed.atNs;
   }
 
   /** The holder's longest-lived Redis entry on each server. */
@@ -338,6 +346,7 @@ export class LockRound {
         (entry.requestedBy ? this.timeOf(entry.requestedBy) + this.errorNs : entry.startNs) >= calledNs &&
         entry.startNs <= startNs + errorNs + this.errorNs &&
         !this.holders.has(entry) &&
+        !this.isOfKilledProcess(entry, execution) &&
         (entry.written.worker === undefined ? hasToken(entry) : entry.written.worker === execution.worker) &&
         (hasToken(entry) || !isOfEarlierTry(entry)),
     );

@@ -1,3 +1,4 @@
+import type { CommandDetail } from "../../contracts/history.ts";
 import { groupBy, memoizePerObject } from "../../core/collections.ts";
 import { createOverlapLookup, type TimeSpan } from "../../history/fault-windows.ts";
 import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
@@ -119,16 +120,18 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
   if (owners.size === 0 && !isIncomplete) return trace;
   const inferred = isIncomplete ? inferSenders(index, trace) : undefined;
   const timeOf = executedAtNs(index);
-  const callers = new Map<number, number | undefined>();
+  const callers = new Map<number, Pick<CommandDetail, "worker" | "connectedNs">>();
   return trace.map((event) => {
     if (!isCommandEvent(event) || event.detail.client === "fault") return event;
     const { node, client, worker: recorded } = event.detail;
     if (client !== "lua") {
       const owner = owners.get(connectionOf(event))?.findLast(({ sinceNs }) => sinceNs <= timeOf(event) + ROUNDING_NS);
-      callers.set(node, owner?.worker ?? recorded ?? inferred?.get(connectionOf(event)));
+      const worker = owner?.worker ?? recorded ?? inferred?.get(connectionOf(event));
+      callers.set(node, { worker, connectedNs: owner?.sinceNs ?? event.detail.connectedNs });
     }
-    const worker = callers.get(node) ?? recorded;
-    return worker === recorded ? event : amendTraceEvent(event, { detail: { ...event.detail, worker } });
+    const { worker = recorded, connectedNs } = callers.get(node) ?? {};
+    const isKnown = worker === recorded && connectedNs === event.detail.connectedNs;
+    return isKnown ? event : amendTraceEvent(event, { detail: { ...event.detail, worker, connectedNs } });
   });
 }
 

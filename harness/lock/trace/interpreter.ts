@@ -20,6 +20,7 @@ interface InterpreterOptions {
   readKey: LockNameReader;
   /** Identifies a connection's owner: a worker's number, a fault, or the tracer itself (`own`, not recorded). Undefined if unknown. */
   senderOf(client: string): number | "own" | "fault" | undefined;
+  connectedNsOf?(client: string): number | undefined;
   timeErrorNs?: number;
 }
 
@@ -45,8 +46,9 @@ const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
  * and arguments.
  */
 export function createMonitorInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedRedisCommand[] {
-  const { node, readKey, senderOf, timeErrorNs } = options;
+  const { node, readKey, senderOf, connectedNsOf, timeErrorNs } = options;
   let sender: ReturnType<typeof senderOf>;
+  let connectedNs: number | undefined;
   let scriptArgs: readonly string[] | undefined;
   /** The clients with an active WATCH. Only their MULTI and EXEC commands are traced. */
   const watching = new Set<string>();
@@ -59,6 +61,7 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
     if (!inner) {
       // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not judged.
       sender = args.some((arg) => arg.includes(NO_DONE_CHECK_KEY_PREFIX)) ? "own" : senderOf(client);
+      connectedNs = connectedNsOf?.(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }
     if (sender === "own") return [];
@@ -72,6 +75,7 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
       args: runsScript ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
       client: sender === "fault" ? "fault" : client,
       worker: typeof sender === "number" ? sender : undefined,
+      connectedNs,
       timeErrorNs,
       scriptArgs: inner ? scriptArgs : undefined,
     });

@@ -60,6 +60,7 @@ function traceServer(
     node,
     readKey: createLockNameReader(templates, node),
     senderOf,
+    connectedNsOf: (client) => server.connectedNs.get(client),
     timeErrorNs: 0,
   });
   /** The keys that a command has changed, and when each expires. */

@@ -37,6 +37,8 @@ export class SimulatedServer implements Listener {
   refusal: RedisModel["refusal"] = () => undefined;
   /** Whether the server accepts new connections. If false, they get the error "max number of clients reached". */
   takesConnections = true;
+  /** When each client connected, by its address, in ns. */
+  readonly connectedNs = new Map<string, number>();
   /** The earliest virtual time at which the current commands' replies may arrive, in ns. */
   private repliesFromNs = 0;
   private readonly time: VirtualTime;
@@ -93,6 +95,7 @@ export class SimulatedServer implements Listener {
     // Name each connection by its address, as a real server does. Holdfast's own connection gets a fixed name, so that the command
     // trace can recognize it.
     const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
+    this.connectedNs.set(name, this.time.nowNs);
     const connection = this.model.connect(send, finish, name, isSpared);
     return {
       process,

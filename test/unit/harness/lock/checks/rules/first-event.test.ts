@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { findingTag } from "../../../../../../harness/results/causes.ts";
-import { attempt, during, hold, sample, sent } from "../hand-written.ts";
+import { attempt, during, hold, sample, sent, worker } from "../hand-written.ts";
 import { about, judge, rule } from "./rule.ts";
 
 const rootsOf = (history) => {
@@ -27,6 +27,23 @@ rule(
   [["worker-stop", 350], "validity: no key"],
   [["reset", 0], "liveness: left by a release"],
   [[undefined, 350], "liveness: left by a release"],
+);
+
+rule(
+  "a killed process's late SET is not the key of its replacement",
+  (connectedMs) => {
+    const set = sent(1, 390, "SET k1 t1 NX PX 1000");
+    return rootsOf([
+      hold(3, 10, 20),
+      during("redis-pause", "node:1", 50, 390),
+      worker(100, "killed", { worker: 1 }),
+      hold(1, 400, 500, { incarnation: 2, asked: 200, nodes: [] }),
+      { ...set, detail: { ...set.detail, connectedNs: connectedMs * 1e6 } },
+      refused,
+    ]);
+  },
+  [0, ""],
+  [150, "liveness: left by a release"],
 );
 
 rule(
