@@ -51,7 +51,7 @@ export function describeBenchmarkConditions({ arms }: LockResult): string[] {
   // built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(lockColumnHeading);
-  const wrapper = ` Holdfast calls ${joinWithAnd(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
+  const wrapper = ` Holdfast calls ${joinWithAnd(wrapped)} through a wrapper (--call or using), which can lower the peak rate by up to a fifth. That overhead is included in "Worker CPU".`;
   return [
     `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write. An application that writes each command separately may reach a lower rate.${wrapped.length > 0 ? wrapper : ""}`,
   ];
