@@ -233,9 +233,12 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
     faultWindows(round.index).some(
       (fault) => fault.startNs <= entry.endNs && fault.endNs >= sinceNs && !onlyReordered(round, fault),
     );
-  // A release's error is the lock's own if it sent no command, and no earlier fault can have left its client offline.
+  // A release that sends no command may have an offline client. If it throws, any earlier fault can explain that. If it does not, the
+  // lock may have caught the error, so a fault since the key was written still can.
   const mayBeRedisError = (): boolean =>
-    end.error !== undefined && (listReleaseCommands(round, hold).length > 0 || hasFaultSince(0));
+    listReleaseCommands(round, hold).length > 0
+      ? end.error !== undefined
+      : hasFaultSince(end.error === undefined ? entry.startNs : 0);
   if (!isLong || mayBeRedisError() || hasFaultSince(hold.startNs) || isKeyKeptByRelease(round, entry)) return undefined;
   const blocked = findBlockedAcquire(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
   return {

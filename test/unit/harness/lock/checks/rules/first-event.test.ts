@@ -21,6 +21,7 @@ rule(
         grant: { detail: { silentForNs: silentForMs * 1e6 } },
       }),
       fault && during(fault, fault === "worker-stop" ? "worker:1" : "client:1", 110, 390),
+      sent(1, 500, "GET k1"),
       refused,
     ]),
   [["reset", 350], "validity: no key"],
@@ -39,11 +40,24 @@ rule(
       worker(100, "killed", { worker: 1 }),
       hold(1, 400, 500, { incarnation: 2, asked: 200, nodes: [] }),
       { ...set, detail: { ...set.detail, connectedNs: connectedMs * 1e6 } },
+      sent(1, 500, "DELEX k1 IFEQ t2"),
       refused,
     ]);
   },
   [0, ""],
   [150, "liveness: left by a release"],
+);
+
+rule(
+  "a release that sends nothing is excused if Redis restarted after the key was written",
+  (restartMs) =>
+    rootsOf([
+      hold(1, 400, 500, { asked: 100, written: 110, keeps: true }),
+      during("redis-restart", "node:1", restartMs, restartMs + 1, { params: { emptied: "no" } }),
+      refused,
+    ]),
+  [390, ""],
+  [50, "liveness: left by a release"],
 );
 
 rule(
