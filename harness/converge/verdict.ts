@@ -7,7 +7,6 @@ import type { Limit } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { listAssumptions } from "./assumptions.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
-import { LOST_UPDATE_FIX } from "./oracles/diagnosis.ts";
 import type { PlanWithDefaults } from "./plan.ts";
 import {
   classOfOracle,
@@ -106,7 +105,7 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
   const messages = limits.map(({ kind, action, example }) =>
     kind === "restore"
       ? `Restoring the server from a backup loses data: ${example}.`
-      : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} To make a lost update fail the run, set losesNoUpdate.`,
+      : `${action}() can be lost: ${example}. To make a lost update fail the run, set losesNoUpdate.`,
   );
   if (writesLate)
     messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");

@@ -66,6 +66,8 @@ test.each([
   ["measures the acquire, but sets a short TTL", "validity: short lease", /how long acquire takes/],
   ["each attempt has a deadline in seconds", "exclusion: broken promise", /before waiting|recompute/],
   ["node-redis lock waits for ever after an error", "hang: acquire", /node-redis|not at fault/],
+  ["sorted keys, then waits for other waiters", "liveness: deadlock", /no fixed order|sorted order/],
+  ["sorted keys, and the first is renewed too briefly", "exclusion: broken promise", /waited for another|sorted order/],
 ])("decoy: %s", async (decoy, symptom, wrongAdvice) => {
   const call = `withLock(name, ttlMs, work, "${decoy}")`;
   await expectSilence(["--lock", resolve("test/fixtures/locks/decoys.mjs"), "--call", call], symptom, wrongAdvice);

@@ -34,10 +34,7 @@ type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => Likel
 
 /** Fixed diagnoses by check name, for the checks whose failure has only one possible cause. */
 const CAUSE_BY_ORACLE: Readonly<Record<string, LikelyCause>> = {
-  [NOT_REPEATABLE]: {
-    cause: "The data type is not deterministic: the same steps gave different results.",
-    fix: "Take ids, times and random numbers from the adapter's `context`, keep no state in the module, and settle each promise only when its work is done.",
-  },
+  [NOT_REPEATABLE]: { cause: "The result depends on something other than the steps." },
   "REJECT-MUTATED": {
     cause: "receive() changed the replica before it refused the message.",
     fix: "Make receive() validate the whole message before it changes the replica, or apply the message to a copy of the state.",
@@ -68,7 +65,6 @@ const earlyAcknowledgement: Rule = (_, needed) => {
 const overlappingCalls: Rule = (_, needed) =>
   needed.some(({ overlaps }) => overlaps) && {
     cause: "The failure happens only when the two calls overlap.",
-    fix: "Do not await anything between reading and writing the state. Alternatively, serialize each replica's calls.",
   };
 
 const copiedSave: Rule = (_, needed) =>
@@ -80,7 +76,6 @@ const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
   oracle === "HLC-REGRESSED" &&
   steps[failedAt]?.kind === "restart" && {
     cause: "After the restart, the clock is behind the last timestamp that it issued.",
-    fix: "Save the last timestamp, and make load() resume the clock from it.",
   };
 
 /**
@@ -106,7 +101,6 @@ const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   if (!restarts && oracle !== "LIVE-RELOAD") return undefined;
   return {
     cause: "A replica that was saved and loaded behaves differently from one that was not.",
-    fix: "Make load(save()) restore the whole replica, including hidden state: clocks, tag counters, tombstones and buffers.",
   };
 };
 
@@ -154,13 +148,6 @@ const cutTo32Bits: Rule = ({ fieldType, expected, actual }) => {
   };
 };
 
-const staleVersion: Rule = ({ oracle, expected }) =>
-  oracle === "NO-QUIESCENCE" &&
-  expected.includes("because version()") && {
-    cause: "Two replicas have the same version and different values.",
-    fix: "Make version() change whenever the replica's value changes.",
-  };
-
 const RULES: readonly Rule[] = [
   seenByOracle,
   overlappingCalls,
@@ -174,7 +161,6 @@ const RULES: readonly Rule[] = [
   withoutMerge,
   secondDelivery,
   tie,
-  staleVersion,
 ];
 
 const loadAfterClockStep: Rule = ({ actual }, needed) =>
@@ -203,7 +189,7 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   loss: { cause: "This counterexample requires a lost message." },
   "gateway error": {
     cause: "It fails with a 503 response, but not with a network error.",
-    fix: "Check `response.ok`, and treat a 503 like a network error.",
+    fix: "Treat a 503 like a network error.",
   },
   offline: { cause: "This counterexample requires a device that is offline." },
   "repeated request": {
@@ -212,7 +198,7 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   },
   duplicate: {
     cause: "This counterexample requires a message that arrives twice.",
-    fix: "Ignore messages that were already applied. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
+    fix: "If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
   },
   clock: {
     cause: "This counterexample requires clock skew, or a clock that jumps back.",
@@ -223,9 +209,6 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
     fix: 'If your transport preserves message order, declare `network: { order: "fifo" }`, or "causal" for a relay.',
   },
 };
-
-export const LOST_UPDATE_FIX =
-  "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately.";
 
 /** Diagnoses an application's failure from the faults that its counterexample requires, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
@@ -286,7 +269,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
   if (backlog) {
     return {
       cause: `The failure appears after a large backlog (${backlog.text}).`,
-      fix: "Look for a page size or a limit that this many changes exceed. If you support only smaller backlogs, declare the largest as `maxBacklog`.",
+      fix: "If you support only smaller backlogs, declare the largest as `maxBacklog`.",
     };
   }
   if (absence && needs.includes("absence") && !shrinkingCutShort) {
@@ -305,7 +288,6 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
     return {
       cause:
         "The edit was made while a sync was waiting for the server. Just before or just after that sync, it survives.",
-      fix: "When a response arrives, merge it with the current local data, and keep every edit that the request did not contain.",
     };
   }
   if (steps.some(({ kind }) => kind === "cache") && !failure.failsWithoutCache) {
@@ -314,24 +296,16 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: 'Respond with `Cache-Control: no-cache`, or pass `cache: "no-store"` to fetch().',
     };
   }
-  if (oracle === "CONCURRENT-LOSS")
-    return { cause: "Two actions were concurrent, and one of them was lost.", fix: LOST_UPDATE_FIX };
+  if (oracle === "CONCURRENT-LOSS") return { cause: "Two actions were concurrent, and one of them was lost." };
   if (shrinkingCutShort) return undefined;
   if (needs.includes("refusal")) {
     return {
       cause:
         "A replica rejected a message while the clocks differed. It accepts that message once they agree, but nothing sends it again.",
-      fix: "Keep a rejected message and apply it later, or fetch it again in sync(). If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
+      fix: "If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
     };
   }
   const faults = needs.flatMap((name) => CAUSE_BY_FAULT[name] ?? []);
-  const hasEarlierWrite = steps.filter(({ kind }) => kind === "operation").length > 1;
-  if (oracle === "CALM-RUN" && needs.includes("clock") && faults.length === 1 && hasEarlierWrite) {
-    return {
-      cause: "A newer write lost to an older write that it should have replaced, because the writers' clocks differ.",
-      fix: "Give a write a later timestamp than any that its replica has seen, as a hybrid logical clock does.",
-    };
-  }
   if (faults.length > 0) return joinCauses(faults);
   if (oracle === "DIVERGED" && eventsAfter <= 1) return { cause: "The failure occurs without any conflict or fault." };
   if (oracle === "CALM-RUN")

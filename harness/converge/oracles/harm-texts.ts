@@ -14,9 +14,7 @@ export function describeHarm(
       return {
         title: `An edit${when} never left its device`,
         cause: `${writer} wrote ${value}${isDuringSync ? " while it was waiting for a reply" : ""}, and never sent it.`,
-        fix: isDuringSync
-          ? "Queue an edit even while a sync runs. When a reply arrives, clear or replace only the changes that were sent before it."
-          : undefined,
+        fix: isDuringSync ? "If an edit is made during a sync, send it with the next sync." : undefined,
       };
     case "upload lost":
       return {

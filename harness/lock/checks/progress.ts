@@ -42,7 +42,7 @@ import { detectHang, lockCallTimeLimitNs } from "./hang.ts";
 import type { LockHold } from "./holds.ts";
 import { findStuckWorkers } from "./idle-workers.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
-import { findDeadlocks, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
+import { DEADLOCK_CAUSE, findDeadlocks } from "./several-keys.ts";
 import { isBlockedByOwnKey, type LockedPeriod, lockedPeriodsOf } from "./taken-times.ts";
 import { acquiresDuring } from "./trace.ts";
 
@@ -71,8 +71,7 @@ export const progressChecker: LockPropertyChecker = {
     },
     "liveness: deadlock": {
       title: "Two workers each took one key of a lock, and waited until the other's key expired",
-      why: "The lock takes its keys in no fixed order, and keeps one while it waits for another, which is a deadlock.",
-      fix: MULTI_KEY_LOCK_ADVICE,
+      why: DEADLOCK_CAUSE,
     },
     "hygiene: one key for two names": {
       title: "Two different lock names map to the same Redis key",

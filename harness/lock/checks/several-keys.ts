@@ -2,14 +2,13 @@
 // the last.
 import { formatNanoseconds } from "../../core/words.ts";
 import type { KeyLifetime } from "../../history/keys.ts";
-import { type Anomaly, workerName } from "./checker.ts";
+import { type Anomaly, provenCause, workerName } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import type { AcquireSpan } from "./trace.ts";
 import { findAcquireThatWroteKey } from "./unheld-keys.ts";
 
-export const MULTI_KEY_LOCK_ADVICE =
-  "Take all keys in one Lua script. Or take them one at a time in sorted order, and renew the earlier keys once you have the last.";
+export const DEADLOCK_CAUSE = "The lock keeps one key while it waits for another, which is a deadlock.";
 
 const isTakenKey = ({ type, written }: KeyLifetime): boolean => type === "string" && written.isChecked;
 
@@ -41,6 +40,10 @@ function deadlock(round: LockRound, first: KeyLifetime, second: KeyLifetime): An
       .find(({ detail }) => detail.worker === execution.worker && detail.physicalKey === physicalKey);
   const [tryOfOne, tryOfOther] = [findTry(one, second), findTry(other, first)];
   if (!tryOfOne || !tryOfOther) return undefined;
+  const findFirstKey = (acquire: AcquireSpan): string | undefined =>
+    round
+      .entriesNamed(acquire.name)
+      .find((entry) => isTakenKey(entry) && findAcquireThatWroteKey(round, entry) === acquire)?.physicalKey;
   const [who, rival] = [workerName(one.execution), workerName(other.execution)];
   return {
     tag: "liveness: deadlock",
@@ -48,6 +51,11 @@ function deadlock(round: LockRound, first: KeyLifetime, second: KeyLifetime): An
     executions: [one.execution, other.execution],
     message: () =>
       `${who} and ${rival} each took one key of ${one.name}. Nobody held the lock, and the keys blocked all workers for ${formatNanoseconds(span.endNs - span.startNs)}, until one expired.`,
+    diagnosis: () =>
+      provenCause(
+        DEADLOCK_CAUSE,
+        findFirstKey(one) === findFirstKey(other) ? undefined : "Take all keys in one Lua script, or in sorted order.",
+      ),
     notes: () => [
       [first.written.event, `${who} takes this key`],
       [second.written.event, `${rival} takes this key`],

@@ -17,7 +17,7 @@ import {
 import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
-import { findExpiredSiblingKey, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
+import { findExpiredSiblingKey } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
 export interface OverlapExplanation extends Pick<Anomaly, "tag" | "limit" | "diagnosis"> {
@@ -134,8 +134,7 @@ function expiredPart(
     const who = workerName(hold.execution);
     return {
       reason: `${who}'s key ${part.physicalKey} had expired`,
-      diagnosis: () =>
-        provenCause("The lease of one key ran down while the lock waited for another key.", MULTI_KEY_LOCK_ADVICE),
+      diagnosis: () => provenCause("One of the lock's keys expired while its holder's lease was still valid."),
       notes: [
         [part.written.event, `${who} takes its first key`],
         [part.end?.event, `${who}'s first key is gone`],

@@ -15,7 +15,7 @@ test.each([
   [
     "outbox and tie",
     [
-      /during a sync never left .* no message ever carries .* only the changes/,
+      /during a sync never left .* no message ever carries .* with the next sync/,
       /equal timestamps .* keeps .* Break ties/,
     ],
   ],

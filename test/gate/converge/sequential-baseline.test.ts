@@ -52,7 +52,7 @@ test.each([
     expect(run.status).toBe("passed");
     expect(convergeHeadline(run)).toContain("but with a lost update");
     expect(convergeHeadline(run)).toMatch(example);
-    expect(run.limits[0].message).toContain("a CRDT counter for amounts, or merge each field");
+    expect(run.limits[0].message).toContain("set losesNoUpdate");
     expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
   },
 );
