@@ -1,4 +1,6 @@
 // Words a finding about a job from its harm and its situation, so that one bug has one title and one fix in every kind of run.
+import type { AppEvent } from "../service/record/events.ts";
+import type { LockHold } from "./infer/locks.ts";
 import { getSituation } from "./situations.ts";
 
 /** What can go wrong with a job, with the check and class under which results store it. */
@@ -30,6 +32,18 @@ const MAKE_IDEMPOTENT =
 /** A crash between the claim and the effect loses the job, so this suits only a program that may lose jobs. */
 const CLAIM_FIRST =
   "Claim the work with SET NX before the effect, on a key that is the same for every delivery and is kept. A crash can then lose the work, but not repeat it.";
+
+/** Advises on a lock that expired during its job. If the program renews that key, the events do not show why the renewals ended. */
+export const adviseOnExpiry = ({ key }: LockHold, events: readonly AppEvent[]): string | undefined =>
+  events.some((event) => event.op === "extend" && event.key === key)
+    ? undefined
+    : "Renew the lease well before it ends, or use one that is longer than the longest job.";
+
+/** Advises on a lock that another worker deleted, unless that worker had compared the token. */
+export const adviseOnDeletion = ({ release }: LockHold): string | undefined =>
+  release?.detail.checked === false
+    ? "Delete a lock only if it still has your token. Compare and delete in one script."
+    : undefined;
 
 /** Chooses the fix for an effect that an effect option observed. @param ofCause the fix for the finding's cause, if that is known */
 export function chooseJobFix(

@@ -2,6 +2,7 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../service/record/events.ts";
+import { adviseOnExpiry } from "../findings.ts";
 import type { Guess, UserAssumptions } from "../infer/guess.ts";
 import { MAX_STDOUT_LAG_NS } from "../infer/locks.ts";
 import { findLeaseOverruns, type LeaseOverrun } from "../infer/overruns.ts";
@@ -13,6 +14,7 @@ export interface ExpiredLease {
   event: AppEvent;
   text: string;
   evidence: Evidence[];
+  fix: string | undefined;
   /** Why the lock expired. `aftermath`: the faults had healed, but a client may still have been reconnecting. `design`: the key is probably meant to expire. */
   cause: "program" | "machine" | "aftermath" | "design";
   guess: Guess;
@@ -48,7 +50,7 @@ function findFaultsBeginNs(events: readonly AppEvent[]): number {
 function describeLockExpiry(
   { hold, sign }: LeaseOverrun,
   round: ObservedRound,
-): Pick<ExpiredLease, "text" | "evidence"> {
+): Pick<ExpiredLease, "text" | "evidence" | "fix"> {
   const { key, grant, leaseEndNs, next } = hold;
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
@@ -65,5 +67,9 @@ function describeLockExpiry(
   );
   // In the timeline, show a token check after the lock's expiry as a failed release.
   const late: Evidence = { ...sign, phase: sign.op === "release" ? "fail" : sign.phase, note: "its lease has ended" };
-  return { text, evidence: [...listLockEvents(hold), ...(rival ? [rival] : []), ...acts, late] };
+  return {
+    text,
+    evidence: [...listLockEvents(hold), ...(rival ? [rival] : []), ...acts, late],
+    fix: adviseOnExpiry(hold, round.events),
+  };
 }

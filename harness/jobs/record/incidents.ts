@@ -14,6 +14,7 @@ import {
   sentNs,
 } from "../../service/record/events.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
+import { adviseOnDeletion } from "../findings.ts";
 import type { Guess } from "../infer/guess.ts";
 import type { LockHold } from "../infer/locks.ts";
 import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, createStallDelayEstimator } from "../infer/stalls.ts";
@@ -30,9 +31,10 @@ export interface ViolationReport extends ViolationEvent {
   text: string;
   evidence: readonly Evidence[];
   lines: readonly string[];
+  fix?: string | undefined;
 }
 
-type FoundViolation = Pick<ViolationReport, "text" | "isUnavoidable"> &
+type FoundViolation = Pick<ViolationReport, "text" | "isUnavoidable" | "fix"> &
   Partial<Pick<ViolationReport, "evidence" | "lines" | "class">> & { event: AppEvent };
 
 interface PropertyCheck {
@@ -171,13 +173,14 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
     holds.flatMap((hold) => {
       const { isStolen, release: event, key, worker } = hold;
       if (!isStolen || !event) return [];
-      const text = `${nameWorker(event.worker)} deleted ${nameWorker(worker)}'s lock ${key}`;
-      return { event, text, evidence: listLockEvents(hold) };
+      const token = event.detail.checked ? ". Both workers had used the same token" : "";
+      const text = `${nameWorker(event.worker)} deleted ${nameWorker(worker)}'s lock ${key}${token}`;
+      return { event, text, evidence: listLockEvents(hold), fix: adviseOnDeletion(hold) };
     }),
   );
   const tooShort = ended
     .filter(({ cause }) => cause === "program")
-    .map(({ event, text, evidence }) => ({ event, text, evidence, class: "lock too short" }));
+    .map(({ event, text, evidence, fix }) => ({ event, text, evidence, fix, class: "lock too short" }));
   const inconclusive = ended.find(({ cause }) => cause === "machine");
   const contested = rounds.flatMap(({ holds }) => holds).filter(hasContestedRelease).length;
   // Without a contested release, ownership cannot pass. The result then names it as not tested.

@@ -56,7 +56,7 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
     return {
       ...explained,
       arm: "app",
-      fix: chooseJobFix(explained.check, findSuggestedFix(explained.class, record.rounds), plan.guarantee),
+      fix: chooseJobFix(explained.check, findSuggestedFix(explained, record.rounds), plan.guarantee),
       property: harm.property,
       trial: harm.trial.id,
       fault: harm.trial.fault,

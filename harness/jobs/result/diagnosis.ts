@@ -11,6 +11,7 @@ import {
   processOf,
   type WorkerEvent,
 } from "../../service/record/events.ts";
+import { adviseOnDeletion, adviseOnExpiry } from "../findings.ts";
 import { type LockHold, listLockHolds } from "../infer/locks.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
@@ -28,6 +29,8 @@ export interface JobDiagnosis {
   class: string;
   message: string;
   evidence: readonly Evidence[];
+  /** Advice that the recorded events support, if the class alone does not. */
+  fix?: string | undefined;
   /** The injected fault that interrupted the job, if known. */
   fault?: AppFault | undefined;
   /** The process that ended while it had the job. */
@@ -35,6 +38,9 @@ export interface JobDiagnosis {
 }
 
 type Cause = Omit<JobDiagnosis, "evidence">;
+
+const RENEW_UNTIL_DONE =
+  "Renew the locks until the last job has ended. If a library does the renewing, look for a newer version.";
 
 const formatCommand = (event: CommandEvent): string => {
   const { command, args, keys } = event.detail;
@@ -100,7 +106,7 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   const lost = holds.find(
     ({ next, release, worker }) => next && next.grant.atNs <= second.atNs && release?.worker !== worker,
   );
-  const taken = lost ? explainLostLock(round, lost) : explainRedelivery(round, [first, second], commands);
+  const taken = lost ? explainLostLock(round, lost, effects) : explainRedelivery(round, [first, second], commands);
   const mistakes = [
     findDoubleEnqueue(commands, holds),
     findChangedIdempotencyKey(first, second),
@@ -117,6 +123,7 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   return {
     ...taken,
     class: causes[0]?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
+    fix: causes[0]?.fix,
     message: [
       twice,
       taken?.message,
@@ -141,14 +148,18 @@ function describeDoubleDequeue(commands: readonly CommandEvent[]): string | unde
 }
 
 /** Explains how another worker acquired a lock before its holder had released it. */
-function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
+function explainLostLock(round: IndexedRound, lost: LockHold, effects: readonly EffectEvent[]): Cause {
   const { endOf, workerEvents } = round;
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
   const next = (lost.next as LockHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${formatNanoseconds(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
     const message = `${capitalizeFirstWord(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
-    return { class: release.detail.checked ? "unexplained" : "lock removed by another", message };
+    return {
+      class: release.detail.checked ? "unexplained" : "lock removed by another",
+      message,
+      fix: adviseOnDeletion(lost),
+    };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
   // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may expire before the signal is sent.
@@ -165,11 +176,14 @@ function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && faultAffectsWorker(one, lost.worker)));
   const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
+  const hasOutlastedLease = effects.some((one) => processOf(one) === processOf(lost) && one.atNs > leaseEndNs);
+  const fix = hasOutlastedLease ? adviseOnExpiry(lost, round.events) : undefined;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
     const hasStopped = renewal.atNs < ended.atNs;
-    const message = `${capitalizeFirstWord(describeExit(ended))}. It continued its job${hasStopped ? ", but stopped renewing the lock while it shut down" : ""}. ${handOver}`;
-    return { class: hasStopped ? "renewal stopped" : "lock too short", message, fault };
+    const message = `${capitalizeFirstWord(describeExit(ended))}. It kept running${hasStopped ? ", but did not renew the lock while it shut down" : ""}. ${handOver}`;
+    if (!hasStopped) return { class: "lock too short", message, fault, fix };
+    return { class: "renewal stopped", message, fault, fix: hasOutlastedLease ? RENEW_UNTIL_DONE : undefined };
   }
   if (ended)
     return {
@@ -178,7 +192,7 @@ function explainLostLock(round: IndexedRound, lost: LockHold): Cause {
       fault,
       process: processOf(lost),
     };
-  if (!fault) return { class: "lock too short", message: handOver };
+  if (!fault) return { class: "lock too short", message: handOver, fix };
   return { class: classifyFault(fault), message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
 }
 

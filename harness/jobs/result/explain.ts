@@ -18,7 +18,7 @@ import { findLibraryDefect } from "./library-defect.ts";
 
 export type Failure = FailureWithEvents<ViolationReport>;
 
-export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
+export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence" | "fix"> {
   check: string;
   count: number;
   /** The tested faults that may have caused the failure. There are several only if they were injected together. */
@@ -57,6 +57,7 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
   return {
     check: kind === "lost" ? "lost work" : "duplicates",
     class: best.class,
+    fix: best.fix,
     count: units.length,
     message: (kind === "lost" ? loss : [best.message, death]).filter(Boolean).join(" "),
     evidence: best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault),
@@ -86,6 +87,7 @@ function explainViolations(incidents: readonly ViolationReport[], { events }: Re
   return {
     check: first.check,
     class: first.class,
+    fix: first.fix,
     count: incidents.length,
     message: `${capitalizeFirstWord(first.text)}. ${when}${deaths && ` ${deaths}`}`,
     evidence: sortEvents([...faults.flatMap(eventsOfFault), ...incidents.slice(0, 4).flatMap((one) => one.evidence)]),
@@ -180,8 +182,10 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   }
   const [name, ...why] = findCause();
   const when = round.marks("clock-moved").length > 0 ? "At the next ticks" : `For ${bound} afterwards`;
+  const wasSetWithoutTtl = name === "locked for ever" && typeof endless?.grant.detail.leaseMs !== "number";
   return {
     class: name,
+    fix: wasSetWithoutTtl ? "Set the lock and its TTL in one command: SET key token NX PX 30000." : undefined,
     message: [
       `${after}. ${when}, ${facts.filter(Boolean).join(", and ")}.`,
       error && `The last Redis error was "${error}".`,
@@ -231,8 +235,7 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
     typeof measureRecovery(trial.healing ?? EMPTY_RECOVERY_RECORD, listRoundJobs(record, trial)) === "number";
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
-  const fix =
-    property === "recovery" || kind === "incident" ? findSuggestedFix(explained.class, record.rounds) : undefined;
+  const fix = property === "recovery" || kind === "incident" ? findSuggestedFix(explained, record.rounds) : undefined;
   return [
     `With ${trial.fault}:`,
     what,
@@ -252,11 +255,14 @@ export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): 
   return `A job waited in ${kept} for more than ${formatNanoseconds(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
-/** Returns the suggested fix for a class of findings. It mentions an ioredis option only if the program identified its client as ioredis. */
-export function findSuggestedFix(name: string, [baseline]: readonly IndexedRound[]): string | undefined {
-  const fix = appFindingTexts[name]?.fix;
+/** Returns the suggested fix for a finding. It mentions an ioredis option only if the program identified its client as ioredis. */
+export function findSuggestedFix(
+  finding: Pick<Explanation, "class" | "fix">,
+  [baseline]: readonly IndexedRound[],
+): string | undefined {
+  const fix = finding.fix ?? appFindingTexts[finding.class]?.fix;
   const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
-  return name === "stays on the replica" && usesIoredis
+  return finding.class === "stays on the replica" && usesIoredis
     ? `${fix} In ioredis and BullMQ, set this connection option: reconnectOnError: (error) => error.message.includes('READONLY') && 2. Returning 2 resends the rejected command.`
     : fix;
 }

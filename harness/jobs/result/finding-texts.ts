@@ -1,13 +1,9 @@
 import type { FindingText } from "../../contracts/check.ts";
 
-/** The title, explanation and fix for a class of findings. `fix` is absent if the cause is not proven, or if the general fix for a duplicate applies. */
+/** The title, explanation and fix for a class of findings. A class has a `fix` only if every finding in it proves that cause. */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
-const STOLEN_LOCK_TEXTS = {
-  why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. A third worker can then acquire the lock while the second is still working.",
-  fix: "Delete a lock only if it still has your token. Compare and delete in one script.",
-};
-
+const STOLEN_LOCK_TEXT = "A third worker can then acquire the lock while its holder is still working.";
 const UNKNOWN_CAUSE_TEXT = "The timeline shows the job's commands, but they do not prove a single cause.";
 
 /** The titles of finding classes that occur only in results from version 0.1. Those results contain their own fix text. */
@@ -60,43 +56,38 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "lock too short": {
     title: "The lock expired while its holder was working",
-    why: "The job took longer than the lease, and no renewal arrived in time.",
-    fix: "Renew the lease well before it ends, or use one that is longer than the longest job.",
+    why: "Another worker can acquire the lock as soon as its lease has ended.",
   },
   "lock removed by another": {
-    ...STOLEN_LOCK_TEXTS,
     title: "A worker deleted another worker's lock, and a job was done twice",
+    why: STOLEN_LOCK_TEXT,
   },
-  "lock deleted": { ...STOLEN_LOCK_TEXTS, title: "A worker deleted another worker's lock" },
+  "lock deleted": { title: "A worker deleted another worker's lock", why: STOLEN_LOCK_TEXT },
   "added twice": {
     title: "A job was added to the queue twice",
-    why: "The queue treats the two copies as separate jobs, and delivers both.",
-    fix: "Give each job an id that the queue uses to reject duplicates, such as jobId in BullMQ. Or make the job idempotent.",
+    why: "Two commands added the same job, and it was done twice.",
   },
   "new key": {
     title: "The same effect had two Idempotency-Keys",
     why: "An external API can recognise a retry only by its idempotency key.",
-    fix: "Derive the key from business data, such as the order number. It must be the same on every retry, even if the job was added to the queue a second time. So it must not be random, contain a time, or be the id that the queue gives the job.",
+    fix: "Send the same key on every attempt, even if the job was added to the queue a second time.",
   },
   "shared key": {
     title: "Different jobs share one Idempotency-Key",
     why: "An external API executes only the first request with a given idempotency key. Later requests get the stored result or an error.",
-    fix: "Derive the key from business data, such as the order number. Look for a field that is misspelt or missing.",
+    fix: "Send a different key for each job, and the same key on every attempt of one job.",
   },
   "locked for ever": {
     title: "Jobs stay locked for ever",
     why: "The lock has no TTL. If its holder dies, nobody can release it.",
-    fix: "Set the lock and its TTL in one command: SET key token NX PX 30000.",
   },
   "key without a TTL": {
     title: "Work was stuck, and a key was left without a TTL",
-    why: "The program kept checking this key, and nothing removes it. It is the likely cause.",
-    fix: "Write a flag or a counter and its TTL in one command, transaction or script. The process may crash before it can send a separate EXPIRE.",
+    why: "The program kept checking this key, and nothing removed it.",
   },
   "renewal stopped": {
-    title: "A worker stopped renewing its lock while it shut down",
-    why: "After SIGTERM it finished its job, but the lock expired meanwhile, and the queue gave the job to another worker.",
-    fix: "Renew the locks until the last job has ended. If a library does the renewing, look for a newer version.",
+    title: "A worker did not renew its lock while it shut down",
+    why: "The lock expired between SIGTERM and the worker's exit, and another worker acquired it.",
   },
   "check then act": {
     title: "A job ran twice, and both runs found the same key missing",
@@ -112,7 +103,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "half-done": {
     title: "A crash left a job half-done",
     why: "The job made some of its changes before the crash, and no worker made the others afterwards.",
-    fix: "Make the changes in one transaction, or mark the job as done only after the last of them.",
   },
   "no effect": { title: "Jobs had no effect", why: UNKNOWN_CAUSE_TEXT },
   "stuck process": {
@@ -130,9 +120,8 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Reconnect after a READONLY error.",
   },
   "stays on the hung primary": {
-    title: "Workers stayed connected to a hung primary after a failover",
-    why: "A hung server does not close its connections. Many clients ask the sentinels for the primary only when they connect.",
-    fix: "Listen to the sentinels for a new primary (in ioredis: failoverDetector: true), or close a connection that does not answer.",
+    title: "Workers did not resume after a failover from a hung primary",
+    why: "New workers succeeded with the same data. A hung server neither answers nor closes its connections.",
   },
   "script not loaded again": {
     title: "Workers did not reload their Lua script",
@@ -172,7 +161,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "cross slot": {
     title: "Redis Cluster refused a command",
-    why: "The keys of one command, script or transaction must be in one hash slot.",
-    fix: "Give these keys a common hash tag, such as {orders} in their names.",
+    why: "The keys of one command, script or transaction must be in one hash slot, as keys with the same {tag} in their names are.",
   },
 };

@@ -32,7 +32,7 @@ function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
     .map(({ key }) => ({
       subject: `key ${replaceIdsWithWildcards(key)}`,
       identity: `key ${key}`,
-      text: `The key ${redactAndTruncate(key, 80)} has no TTL, so it never expires. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
+      text: `The key ${redactAndTruncate(key, 80)} has no TTL, so it never expires. Without faults, such keys always expire.`,
     }));
 }
 

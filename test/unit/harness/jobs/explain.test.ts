@@ -232,7 +232,19 @@ test.each([
   ],
 ])("decoy: %s", (_, story, wrongAdvice) => {
   const { first } = judge(story);
-  expect(JSON.stringify([first.message, appFindingTexts[first.class]])).not.toMatch(wrongAdvice);
+  expect(JSON.stringify([first.message, first.fix, appFindingTexts[first.class]])).not.toMatch(wrongAdvice);
+});
+
+test.each([
+  ["Renew the lease well before", `${lockOf7};; ${takeOver};; 1300 1 does 7`],
+  ["Renew the locks until", toldToEnd],
+  ["Compare and delete", `${lockOf7};; 150 1 does 7;; 160 3 deletes lock:7;; ${takeOver}`],
+  [
+    "Compare and delete",
+    "1 0 adds 7;; 2 1 does 7;; 20 1 locks lock:9 10;; 40 2 locks lock:9 1000;; 50 1 deletes lock:9",
+  ],
+])("the advice '%s' is given if the recorded events show its cause", (advice, story) => {
+  expect(judge(story).first.fix).toContain(advice);
 });
 
 describe("checking a queue's delivery guarantee against recorded events", () => {
@@ -365,7 +377,9 @@ describe("checking recovery in a history that an earlier Holdfast release record
 
   test("blames a lock without a TTL if its holder was killed", () => {
     const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
-    expect(judge(story).first?.class).toBe("locked for ever");
+    expect(judge(story).first).toMatchObject({ class: "locked for ever", fix: expect.stringContaining("NX PX") });
+    const cleared = story.replace("locks lock:8", "locks lock:8 1000;; 305 1 renews lock:8");
+    expect(judge(cleared).first).toMatchObject({ class: "locked for ever", fix: undefined });
   });
 
   test("reports stuck jobs even if the run also has duplicate jobs", () => {
