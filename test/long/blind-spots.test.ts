@@ -46,12 +46,13 @@ test("--tests attributes each database write to a tested route or lists it as un
     "GET /catalog",
     "GET /catalog",
   ];
-  const { routes, leftOut, said } = await record(...steps);
+  const { routes, counterexample, further = [], leftOut, said } = await record(...steps);
   expect(routes?.filter(({ route }) => !route.includes(" + ")) ?? said).toMatchObject([
-    { route: "POST /fines/{} (request 2)", grade: "wrong data", detail: expect.stringContaining("POST /fines/charge") },
+    { route: "POST /fines/{} (request 2)", grade: "wrong data", detail: expect.stringContaining("members.fines") },
     { route: "POST /vote", grade: "wrong data", detail: expect.stringContaining("left Redis votes at 1 instead of 2") },
     { route: "POST /fines/{}", grade: "held" },
   ]);
+  expect([counterexample, ...further].map(({ message }) => message).join()).toContain("POST /fines/charge");
   expect(leftOut.join()).toMatch(/writes that no tested request sent \(INSERT visits #\w+\)/);
   expect(leftOut.join()).not.toContain("/search");
 });
