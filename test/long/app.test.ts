@@ -141,6 +141,15 @@ test.concurrent("a subscriber that does not resubscribe is reported as stuck, an
   expect(JSON.parse(again.stdout)).toMatchObject({ seed: deaf.result?.seed, findings: [{ fault: "reset-handshake" }] });
 });
 
+test.concurrent("a subscriber is killed while a message is on its way to it, and passes at most once", async ({
+  expect,
+}) => {
+  const program = ["node", fixture("listener.mjs")];
+  const work = ["--effect", "heard (\\S+)", "--start", `${program.join(" ")} publish`, "--guarantee", "at-most-once"];
+  const { states, why } = await runApp([...work, "--workers", "1", "--only-faults", "worker-kill"], program);
+  expect(states["at most once"], why).toBe("held");
+});
+
 test.concurrent("harness app reports both a duplicate job after a worker pause and a crash after a failover", async ({
   expect,
 }) => {

@@ -69,6 +69,8 @@ export class CommandTracker {
   private readonly noteListening: ReturnType<typeof detectStoppedPolling>;
   /** The writes of clients that were not known to be workers when they sent them. */
   private readonly foreign: (Request & { client: string })[] = [];
+  /** The time of the producer's last write among those that have moved from `foreign` to the jobs' command log. */
+  private loggedProducerNs = 0;
   /** Each client's latest blocking read. */
   private readonly blocking = new Map<string, readonly Command[]>();
   private readonly recordedNs = new Map<string, number>();
@@ -179,11 +181,12 @@ export class CommandTracker {
   }
 
   producedNs(): number {
-    return this.foreign.findLast((request) => this.isFromProducer(request))?.atNs ?? 0;
+    return this.foreign.findLast((request) => this.isFromProducer(request))?.atNs ?? this.loggedProducerNs;
   }
 
   /** Moves the producer's commands to the jobs' command log. */
   logProducerCommands(): void {
+    this.loggedProducerNs = this.producedNs();
     for (const request of this.foreign.splice(0)) if (this.isFromProducer(request)) this.trail.note(request);
   }
 
