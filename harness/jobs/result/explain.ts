@@ -147,10 +147,10 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
     (all) => all.at(-1)!,
   );
-  // Collect the errors that workers still got in the second half of the recovery period. Earlier errors were transient, and cannot explain stuck work.
-  const errors = said
-    .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2)
-    .map((event) => (event.op === "worker" ? event.detail.text : ""))
+  // Only Redis's refusals in the second half of the recovery period explain stuck work. Earlier ones were transient, and a log line may quote one of those.
+  const errors = refusals
+    .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2 && atNs < endNs)
+    .map(({ detail }) => detail.text)
     .join("\n");
   const holds = round.holds.filter(
     (hold) =>

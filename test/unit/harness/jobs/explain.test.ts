@@ -375,6 +375,11 @@ describe("checking recovery in a history that an earlier Holdfast release record
     ]);
   });
 
+  test.each(["READONLY replica", "NOSCRIPT No matching script"])("a log line that quotes %s is not a cause", (text) => {
+    const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
+    expect(judge(`${story};; 20000 1 is error {"text":"last error: ${text}"}`).first.class).toBe("stuck process");
+  });
+
   test("blames a lock without a TTL if its holder was killed", () => {
     const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
     expect(judge(story).first).toMatchObject({ class: "locked for ever", fix: expect.stringContaining("NX PX") });
