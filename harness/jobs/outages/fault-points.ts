@@ -53,11 +53,11 @@ const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text
 
 export const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
-/** Lists the words in a request that may be its job's name. In SQL, numbers are included, because primary keys are often numeric. */
+/** Lists the words in a request that may be its job's name. Numbers count in SQL and in Redis keys, where they are usually ids. */
 const listPossibleJobNames = (request: Request): string[] =>
   isStatement(request)
     ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(listTextAndItsWords)
-    : [...request.texts, ...keysOf(request)].flatMap(wordsOf).filter(isJobName);
+    : [...request.texts.flatMap(wordsOf).filter(isJobName), ...keysOf(request).flatMap(wordsOf)];
 
 /**
  * Whether a worker has reached a fault's injection point.

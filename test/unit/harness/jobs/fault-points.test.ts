@@ -25,3 +25,25 @@ test.each([
     expect(hasReachedFaultPoint(targeting, aim, requests, activity.heldLocks(), 100)).toBe(isReached);
   },
 );
+
+test.each([
+  { done: "a7", command: "SET answer:a7 done", texts: [], isReached: false },
+  { done: "7", command: "SET answer:7 done", texts: [], isReached: false },
+  { done: "7", command: "SET answer:8 pending NX", texts: [], isReached: true },
+  { done: "7", command: "INCR requests", texts: ["7"], isReached: true },
+])(
+  "a fault at a job's start waits while the held command's key names a finished job ($command after job $done)",
+  ({ done, command, texts, isReached }) => {
+    const activity = new Activity(() => 200, new Set());
+    activity.noteEffect(done, 1);
+    const testbed = {
+      activity,
+      profile: { usesKeys: true, jobLocks: [], dequeueCommands: new Map(), idleKinds: new Set() },
+      journal: { now: () => 300 },
+      observation: { receivers: new Set() },
+    };
+    const targeting = { testbed, startedNs: 0, lastHitNs: 0, leaders: new Set() };
+    const held = [{ commands: readCommands([command.split(" ")], 1), texts }];
+    expect(hasReachedFaultPoint(targeting, { at: "take", workers: [1] }, held, [], 100)).toBe(isReached);
+  },
+);
