@@ -127,6 +127,16 @@ test.concurrent("harness app does not add a batch with the same ids while a kill
   expect(exitCode, why).toBe(0);
 });
 
+test.concurrent("harness app learns that --start can add its batch again, even if --effect-command is slow", async ({
+  expect,
+}) => {
+  const effects = ["--effect-command", `${stages} list; sleep 2`, "--env", "ATOMIC=1"];
+  const options = ["--start", `${stages} add`, "--only-faults", "drop-idle", ...effects];
+  const { result, why } = await runApp(options, stages.split(" "));
+  const jobsInBatch = 3;
+  expect(result?.trials?.find(({ fault }) => fault === "drop-idle")?.offered, why).toBeGreaterThan(jobsInBatch);
+});
+
 test.concurrent("a subscriber that does not resubscribe is reported as stuck, and harness replay reproduces it", async ({
   expect,
 }) => {

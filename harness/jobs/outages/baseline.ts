@@ -62,6 +62,8 @@ export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => (
       load.isClient() ? 0 : JOB_DELIVERY_TIMEOUT_MS.redis * testbed.clock.slowdown(),
     );
     await waitForAllJobs(testbed);
+    // A list of effects is read only now and then. If part of this batch were missing, the producer would seem unable to repeat.
+    await testbed.catchUp();
   },
 });
 
