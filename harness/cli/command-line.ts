@@ -1,10 +1,8 @@
-import { Parser } from "yargs/helpers";
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
 import { canRedrawProgressLine, createProgressDisplay, usesColour } from "../commands/terminal.ts";
-import { didYouMean, nearestName } from "../core/config/nearest.ts";
+import { nearestName } from "../core/config/nearest.ts";
 import {
-  flagName,
   listOptionEnvVariableNames,
   type OptionOrigin,
   type OptionTable,
@@ -13,10 +11,10 @@ import {
   type ResolvedOptions,
   resolveOptions,
 } from "../core/config/option.ts";
-import { UsageError } from "../core/errors.ts";
 import { redactSecretsIn, registerArgumentSecrets } from "../core/secrets.ts";
 import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
+import { parseArgv } from "./parse-argv.ts";
 import { selectCommand } from "./select-command.ts";
 import { type SignalWatch, signalExitCodes, watchSignals } from "./signals.ts";
 
@@ -197,103 +195,6 @@ async function configFile(named: string | undefined, cwd: string): Promise<Confi
   // Only commands with a configuration file load this, because it takes long to load.
   const { readConfigFile } = await import("../commands/config/config-file.ts");
   return await readConfigFile({ named, cwd });
-}
-
-interface ParsedArgv {
-  /** For each option, the texts that were given. An option can be given several times. */
-  flags: Readonly<Record<string, readonly string[] | undefined>>;
-  positionals: readonly string[];
-}
-
-/**
- * Reads the arguments of one command. Released errors suggest the nearest flag or value, which yargs' validation does not.
- * @throws UsageError for an unknown flag or a missing value
- */
-export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv {
-  const keys = new Map(Object.keys(command.options).map((key) => [flagName(key), key]));
-  for (const [key, { alias }] of Object.entries(command.options)) if (alias !== undefined) keys.set(alias, key);
-  const isBoolean = (name: string) => command.options[keys.get(name) ?? ""]?.boolean === true;
-  const withValue = [...keys.keys()].filter((name) => !isBoolean(name));
-  const { argv: parsed, error } = Parser.detailed(argv.map(shield), {
-    boolean: [...keys.keys()].filter(isBoolean),
-    string: withValue,
-    narg: Object.fromEntries(withValue.map((name) => [name, 1])),
-    configuration: {
-      "camel-case-expansion": false,
-      "parse-positional-numbers": false,
-      "populate--": true,
-      "unknown-options-as-args": true,
-    },
-  });
-  const { _: words, "--": afterDashes = [], ...found } = parsed;
-  refuseUnknown(command, words.map(unshield));
-  if (error) {
-    const name = /following: (\S+)/.exec(error.message)?.[1];
-    throw new UsageError(name === undefined ? error.message : `--${name} needs a value.`, { code: "MISSING_VALUE" });
-  }
-  const flags: Record<string, readonly string[]> = {};
-  for (const [name, value] of Object.entries(found)) {
-    const texts = [value].flat().map(unshield);
-    // The parser reads `--no-ttl` as false. But only an option without a value can have `--no-`.
-    if (!isBoolean(name)) refuseUnknown(command, value === false ? [`--no-${name}`] : texts);
-    const key = keys.get(name) ?? name;
-    flags[key] = [...(flags[key] ?? []), ...texts];
-  }
-  const positionals = [...words, ...afterDashes].map(unshield);
-  refuseMisplaced(command, positionals);
-  return { flags, positionals };
-}
-
-/**
- * A quoted word can contain several options, such as one side of a comparison (`'--lock set-nx --ttl 2s'`). A prefix
- * keeps the parser from reading this word as an option.
- */
-const shield = (word: string): string => (/^--?[a-z][\w-]*\s/i.test(word) ? `${QUOTED}${word}` : word);
-const unshield = (word: unknown): string => String(word).replace(QUOTED, "");
-/** No argument of a process can contain this character. */
-const QUOTED = "\0";
-
-/** Options that have another name in some commands. */
-const SYNONYMS: Readonly<Record<string, string>> = { "--duration": "--time", "--time": "--duration" };
-
-/** Refuses words that look like an option. The options of the command are already removed from `words`. */
-function refuseUnknown(command: Command, words: readonly string[]): void {
-  const unknown = words.find((word) => /^--?[a-z][^\s=]*(=|$)/i.test(word))?.replace(/=.*$/s, "");
-  if (unknown === undefined) return;
-  const known = Object.keys(command.options).map((key) => `--${flagName(key)}`);
-  const synonym = known.find((flag) => flag === SYNONYMS[unknown]);
-  const nearest = synonym ?? nearestName(unknown.replace(/^--?(no-)?/, "--"), known);
-  const hint =
-    nearest === undefined ? `\`harness ${command.name} --help-all\` lists the options.` : `Did you mean "${nearest}"?`;
-  throw new UsageError(`There is no option ${unknown} for harness ${command.name}. ${hint}`, {
-    code: "UNKNOWN_OPTION",
-  });
-}
-
-function refuseMisplaced({ name, positionals = [] }: Command, words: readonly string[]): void {
-  const most = positionals.some(({ many }) => many) ? Number.POSITIVE_INFINITY : positionals.length;
-  const extra = words[most];
-  if (extra !== undefined) {
-    throw new UsageError(
-      `Unexpected argument "${extra}": harness ${name} takes ${most === 0 ? "options only" : positionals.map((one) => one.name).join(" ")}.`,
-      { code: "UNEXPECTED_ARGUMENT" },
-    );
-  }
-  const missing = positionals.filter(({ required }) => required)[words.length];
-  if (missing) {
-    const choices = missing.choices ? `, one of ${missing.choices.join(", ")}` : "";
-    throw new UsageError(`harness ${name} needs ${missing.name}: ${missing.summary}${choices}.`, {
-      code: "MISSING_ARGUMENT",
-    });
-  }
-  words.forEach((word, index) => {
-    const positional = positionals[Math.min(index, positionals.length - 1)];
-    if (positional?.choices && !positional.choices.includes(word)) {
-      const without = positional.required ? "" : ` \`harness ${name}\` also runs without ${positional.name}.`;
-      const next = didYouMean(word, positional.choices) + without;
-      throw new UsageError(`harness ${name} does not know "${word}".${next}`, { code: "BAD_VALUE" });
-    }
-  });
 }
 
 /** The text of --print-config: each value and where it comes from, as a table or as JSON. */

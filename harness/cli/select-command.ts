@@ -6,6 +6,7 @@ import { type CommandEntry, commandIndex } from "./commands/index.ts";
 
 /** The commands that `harness --help` lists. Each row fits into 80 columns. */
 const MAIN_COMMANDS: Readonly<Record<string, string>> = {
+  scan: "What can be tested in this project, and with which command?",
   lock: "Does a Redis lock prevent duplicates, and what does it cost?",
   converge: "Do replicas (CRDTs, sync code) converge to the correct data?",
   compare: "Did a change break or slow down anything? Takes two reports",

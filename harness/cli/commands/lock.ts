@@ -10,7 +10,6 @@ import { defineCommand } from "../command.ts";
 export const command = defineCommand({
   name: "lock",
   options: lockOptionTable,
-  // Earlier releases of `compare --run` look for --no-control and --dry-run in this help.
   firstOptions: [
     "workers",
     "rate",
@@ -21,7 +20,7 @@ export const command = defineCommand({
     "ttl",
     "jitter",
     "pause",
-    "control",
+    "clockOffset",
     "dryRun",
   ],
   firstExampleCount: 2,

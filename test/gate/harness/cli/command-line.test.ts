@@ -1,9 +1,10 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { type Command, defineCommand } from "../../../../harness/cli/command.ts";
-import { parseArgv, resolveCommand } from "../../../../harness/cli/command-line.ts";
+import { resolveCommand } from "../../../../harness/cli/command-line.ts";
 import { command } from "../../../../harness/cli/commands/converge.ts";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
+import { parseArgv } from "../../../../harness/cli/parse-argv.ts";
 import { flag, integerParser, listOption, option, stringParser } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
@@ -92,6 +93,11 @@ test.each([
   [["locks", "--jobTime", "3s"], 'Did you mean "--job-time"?'],
   [["locks", "-w", "4"], "There is no option -w for harness try."],
   [["locks", "--no-workers"], "There is no option --no-workers for harness try."],
+  [["locks", "--workers-max", "4"], "There is no option --workers-max for harness try."],
+  [["locks", "--lock-workers=4"], 'There is no option --lock-workers for harness try. Did you mean "--workers"?'],
+  [["locks", "--workers.max", "4"], "There is no option --workers.max for harness try."],
+  [["locks", "-workers", "4"], 'There is no option -workers for harness try. Did you mean "--workers"?'],
+  [["locks", "--quiet=yes"], "--quiet takes no value."],
   [["locks", "--workers"], "--workers needs a value."],
   [["locks", "--workers", "--quiet"], "--workers needs a value."],
   [["locks", "more"], 'Unexpected argument "more": harness try takes WHAT.'],

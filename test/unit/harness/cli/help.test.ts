@@ -26,9 +26,9 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))(
 );
 
 test.each([
-  ["lock", /--no-control.*--dry-run/s],
+  ["lock", /--clock-offset.*--dry-run/s],
   ["converge", /--dry-run/],
-])("%s --help fits 40 lines of 80 columns, and has the flags that compare --run looks for", async (name, flags) => {
+])("%s --help fits 40 lines of 80 columns, and has the main flags", async (name, flags) => {
   const { load, summary } = commandIndex.find((entry) => entry.name === name);
   const help = formatHelp(await load(), summary, 80, false);
   expect(help.trimEnd().split("\n").length).toBeLessThanOrEqual(40);
@@ -42,7 +42,7 @@ test("harness without arguments prints at most 24 lines of 80 columns, and names
   expect(page).not.toMatch(/.{81}/);
   expect(page).toContain("--help-all");
   const names = page.match(/(?<=^ {2}harness )\w+(?= {2})/gm);
-  expect(names.slice(0, 3)).toEqual(["lock", "converge", "compare"]);
+  expect(names.slice(0, 4)).toEqual(["scan", "lock", "converge", "compare"]);
   expect(commandIndex.map(({ name }) => name)).toEqual(expect.arrayContaining(names));
 });
 
