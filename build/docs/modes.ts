@@ -18,15 +18,14 @@ export function modesSection(): string {
     describeFlagsSelectingMode(mode).replaceAll(/--\w+/g, code),
     mode.defaults.workers ?? String(appOptions.workers.default),
     mode.work === "jobs" ? (mode.defaults.jobs ?? String(appOptions.jobs.default)) : "",
-    mode.defaults.network,
   ]);
-  const { workers, network } = REUSED_PROCESSES_MODE.defaults;
+  const { workers } = REUSED_PROCESSES_MODE.defaults;
   return [
     "### Modes",
     "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
       "`--dry-run` prints the selected mode. Each mode has its own defaults:",
-    table(["mode", "selected by", "`--workers`", "`--jobs`", "`--network`"], overview),
-    `For the worker test, and with only the \`redeliver\` fault, the defaults are ${code(`--workers ${workers} --network ${network}`)}.`,
+    table(["mode", "selected by", "`--workers`", "`--jobs`"], overview),
+    `For the worker test, and with only the \`redeliver\` fault, the default is ${code(`--workers ${workers}`)}.`,
     ...APP_RUN_MODES.map(describeMode),
   ].join("\n\n");
 }

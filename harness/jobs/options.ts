@@ -66,8 +66,9 @@ export const appOptions = {
   network: option({
     group: PROGRAM_HELP_GROUP,
     type: oneOf("host", "private"),
+    default: "private",
     summary:
-      "private: run in an isolated network, where localhost:5432 and localhost:6379 are the run's own servers, and a job's outside hosts are stubbed. Needs Linux",
+      "private: localhost:5432 and localhost:6379 are the run's own servers, and outside hosts are stubbed. host: your program's outside calls are real",
   }),
   allowPort: listOption({
     group: PROGRAM_HELP_GROUP,

@@ -38,8 +38,8 @@ function namesOnlyRedelivery(values: Options): boolean {
   return values.onlyFaults.includes(REDELIVER_FAULT) && values.onlyFaults.every(belongsToIt);
 }
 
-/** Whether the run gets a private network with stubs by default. A run with a check of its own may need the user's other servers. */
-export const isStubbedByDefault = (values: Options): boolean =>
+/** Whether the run mainly steps through one job, for which two workers suffice. */
+export const isWorkerTest = (values: Options): boolean =>
   hasQueue(values) && !values.redis && (!hasOwnCheck(values) || namesStubFault(values) || namesOnlyRedelivery(values));
 
 /** Explains why one job cannot be put through this situation step by step. Undefined if it can. */
@@ -50,7 +50,7 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
   if (http) return "with --http, the --start command sends requests instead of adding jobs";
   if (topology !== "single" || redis) return "it needs a single Redis server that Holdfast starts itself";
   if (getSituation(fault).needsStubs && !hasStubs && scenario === undefined)
-    return "it needs stubs, so add --network private";
+    return "it needs stubs, so leave out --network host";
   if (fault !== REDELIVER_FAULT && assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION))
     return `--assume ${SKIP_PER_STEP_KILLS_ASSUMPTION}`;
   // A producer without {id} may add its jobs only once, and the timed trials need them to observe the effect.

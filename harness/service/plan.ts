@@ -159,10 +159,6 @@ export function explainEqualJobs({ work }: AppPlan): string | undefined {
   return "command" in work && work.command.includes("{id}") ? undefined : "--start has no {id}";
 }
 
-/** Writes a check or an effect option for a hint. Alone, such an option would give the run this machine's network, and no stubs. */
-export const formatCheckFlag = ({ hasStubs }: AppPlan, flag: string): string =>
-  hasStubs ? `--network private ${flag}` : flag;
-
 /** How many jobs the run adds one by one. 0: they are added all at once, or the program finds them by itself. */
 export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 

@@ -97,9 +97,10 @@ describe("harness app", () => {
     },
   );
 
-  test("reports that provider faults are skipped when --effect is given", async () => {
-    expect((await plan({ effect: "" })).tests).toContain("provider-error");
-    expect((await plan({})).skippedTests).toContainEqual(expect.stringMatching(/^provider-error .*--network private/));
+  test("only --network host skips the provider's faults", async () => {
+    expect((await plan({})).tests).toContain("provider-error");
+    const { skippedTests } = await plan({ network: "host" });
+    expect(skippedTests).toContainEqual(expect.stringMatching(/^provider-error .*--network host/));
   });
 });
 

@@ -7,7 +7,7 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "--bullmq or --start alone runs the worker test, which stubs every outside host. A check or an effect option adds the outages, and keeps the stubs only with --network private. Without stubs, the program really does its jobs. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that connects to another Redis or PostgreSQL address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
+  note: "--bullmq or --start alone runs the worker test. A check or an effect option adds the outages. Your program runs in a sandbox, with its own Redis, with its own PostgreSQL if you add --postgres, and with a stub for every outside host.",
   modes: APP_RUN_MODES.map((mode) => [mode.name, `${mode.summary} (${describeFlagsSelectingMode(mode)})`]),
   positionals: [
     {
@@ -53,7 +53,7 @@ export const command = defineCommand({
       does: "tests a worker of any other queue or language",
     },
     {
-      command: "app --network private --start 'python enqueue.py' --effect 'sent (\\S+)' -- python worker.py",
+      command: "app --start 'python enqueue.py' --effect 'sent (\\S+)' -- python worker.py",
       does: "tests real processes in any language, with the jobs that your script adds",
     },
     {

@@ -3,7 +3,7 @@ import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
-import { isStubbedByDefault } from "../../jobs/plan-situations.ts";
+import { isWorkerTest } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { OWN_STORES } from "../../service/providers/known-ports.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
@@ -29,13 +29,9 @@ export async function validateAppOptions(
   const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
   const given = Object.fromEntries(keys.map((key) => [key, [...(texts[key] ?? [])]]));
   const mode = chooseAppRunMode(given);
-  const { allowPort, redis } = resolved.values;
   const defaults =
-    mode.runner === "trials" && isStubbedByDefault(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
-  const options = applyDefaults(
-    resolved,
-    allowPort.length > 0 && !redis ? { ...defaults, network: "private" } : defaults,
-  );
+    mode.runner === "trials" && isWorkerTest(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
+  const options = applyDefaults(resolved, resolved.values.redis ? { ...defaults, network: "host" } : defaults);
   const { values } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
   const effectFile = resolveOptionPath(values.effectFile, origins.effectFile, context);
@@ -62,7 +58,7 @@ const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.
  * Applies the defaults of the selected `harness app` mode, such as virtual time. `texts` and `origins` keep the user's raw input,
  * which is stored for replays.
  */
-function applyDefaults(options: AppOptions, defaults: AppRunMode["defaults"]): AppOptions {
+function applyDefaults(options: AppOptions, defaults: AppRunMode["defaults"] & { network?: "host" }): AppOptions {
   const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
   const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));
   return { ...options, values: { ...options.values, ...values } };

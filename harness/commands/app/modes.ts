@@ -47,7 +47,7 @@ export interface AppRunMode {
   ignores: readonly AppOptionKey[];
   needs: readonly (keyof typeof APP_MODE_REQUIREMENTS)[];
   /** Mode-specific option defaults, in command-line syntax. */
-  defaults: { network: "host" | "private"; workers?: string; jobs?: string };
+  defaults: { workers?: string; jobs?: string };
   /** The faults that the mode can inject, by their names in `--only-faults`. */
   faults: readonly DefaultFaultName[];
   /** Fault names that `--only-faults` accepts but that have no effect in this mode. */
@@ -110,7 +110,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [ONLY_FOR_SEARCHES],
     ignores: [],
     needs: ["reachableTicks"],
-    defaults: { network: "host" },
+    defaults: {},
     faults: DEFAULT_FAULTS,
     ignoredFaults: [],
     runner: "trials",
@@ -123,7 +123,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [NOT_IN_VIRTUAL_TIME],
     ignores: IGNORED_IN_VIRTUAL_TIME,
     needs: ["nodeCommands", "visibleWork"],
-    defaults: { network: "host", workers: "2", jobs: "4" },
+    defaults: { workers: "2", jobs: "4" },
     faults: VIRTUAL_FAULTS,
     ignoredFaults: [],
     runner: "virtualSearch",
@@ -136,7 +136,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [JOB_ONLY_OPTIONS, NOT_ON_WARM_PROCESSES],
     ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
     needs: [],
-    defaults: { network: "private", workers: "2" },
+    defaults: { workers: "2" },
     faults: [...findFaultsWith(listScenarioFaults("warm")), "redeliver"],
     ignoredFaults: [],
     runner: "warmSearch",
@@ -149,7 +149,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [JOB_ONLY_OPTIONS, NOT_IN_VIRTUAL_TIME],
     ignores: [...IGNORED_BY_ACTIONS, ...IGNORED_IN_VIRTUAL_TIME],
     needs: ["nodeCommands"],
-    defaults: { network: "host", workers: "2" },
+    defaults: { workers: "2" },
     faults: VIRTUAL_ACTION_FAULTS,
     ignoredFaults: VIRTUAL_FAULTS.filter((name) => !VIRTUAL_ACTION_FAULTS.includes(name)),
     runner: "virtualSearch",

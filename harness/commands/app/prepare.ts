@@ -35,19 +35,11 @@ const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promis
     const request = await makeAppRequest(app);
     if (app.plan.redelivery || needsFirstJob(app.plan))
       request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
-    const { avoidRedisPortConflict } = await import("./shared-port.ts");
     return {
       request,
       planText: () => formatPlan(app, { faults: request.given?.faults }),
       record: (io) =>
-        avoidRedisPortConflict(app, io, (isPrivate) =>
-          runWithOptionalNetworkIsolation("app", request, io, {
-            ...readNeeds(app, app.plan.hasStubs),
-            isPrivate,
-            redis: request,
-            movesClock: true,
-          }),
-        ),
+        runWithOptionalNetworkIsolation("app", request, io, { ...readNeeds(app), redis: request, movesClock: true }),
     };
   },
   async virtualSearch(app) {
@@ -117,15 +109,15 @@ function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): Pre
     planText: () => formatPlan(app),
     record: (io) =>
       runWithOptionalNetworkIsolation("simulation", request, io, {
-        ...readNeeds(app, request.warm !== undefined),
+        ...readNeeds(app),
         redis: request.warm,
       }),
   };
 }
 
-const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm = false): NetworkIsolationOptions => ({
+const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand): NetworkIsolationOptions => ({
   isPrivate: values.network === "private",
-  hasSubstitute: isWarm && !isSetByUser(origins.network),
+  hasSubstitute: !isSetByUser(origins.network),
   hasPostgres: values.postgres !== undefined,
   allowedPorts: values.allowPort,
 });

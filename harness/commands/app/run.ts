@@ -1,6 +1,5 @@
 // The test of jobs on real processes. It runs the planned rows of the table of situations, and stores one result for all of them.
 import { HarnessError } from "../../core/errors.ts";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
 import { addSteppedRows, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import type { AppResult } from "../../results/app-schema.ts";
@@ -13,8 +12,6 @@ import { discardRunButKeepOutput } from "./output.ts";
 import type { AppRequest } from "./request.ts";
 import { runTimedRows, type TimedObservations } from "./timed.ts";
 
-const REAL_CALLS_WARNING =
-  "Warning: this run has no default stubs. Your program's outside calls and emails are real, and the faults repeat them. To stub them, add --network private.";
 const CONTINUES_AFTER_FAILURE =
   "The test has failed, and continues with the other faults. Ctrl-C reports the defects so far, and --bail stops at the first.";
 
@@ -93,7 +90,6 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
 
     run.folder.writePlan(plan);
     run.begin(resultOf);
-    if (!plan.hasStubs && !isInPrivateNetwork()) io.progress.note(REAL_CALLS_WARNING);
     try {
       for (const test of needsUntouchedProgram(plan) ? [testTimed, testStepped] : [testStepped, testTimed])
         await test();

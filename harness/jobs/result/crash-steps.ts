@@ -2,7 +2,7 @@
 
 import { formatNanoseconds } from "../../core/words.ts";
 import type { CrashStep, ExtraCrashOutcome } from "../../results/app-schema.ts";
-import { type AppPlan, formatCheckFlag } from "../../service/plan.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
 
 export type FailedStep = CrashStep & Partial<ExtraCrashOutcome>;
@@ -76,7 +76,7 @@ function explainLoss(plan: AppPlan, { storedIn = [], waitedMs }: CrashStep): str
   return [
     `The job's data is still in ${storedIn.slice(0, 3).join(", ")}${waited}.`,
     ...(plan.recoverWithinMs === undefined
-      ? [`If a periodic task requeues such jobs ${rarely}, add ${formatCheckFlag(plan, "--recover-within")}.`]
+      ? [`If a periodic task requeues such jobs ${rarely}, add --recover-within.`]
       : []),
   ];
 }

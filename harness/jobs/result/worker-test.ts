@@ -12,13 +12,7 @@ import {
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
-import {
-  type AppPlan,
-  explainEqualJobs,
-  formatCheckFlag,
-  listSteppedFaults,
-  WORKER_FAULTS,
-} from "../../service/plan.ts";
+import { type AppPlan, explainEqualJobs, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -163,7 +157,7 @@ function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situa
   // Naming the faults keeps `--recover-within` from adding the timed trials.
   const faults =
     plan.workerFaults && !plan.given?.options.onlyFaults ? ` --only-faults ${WORKER_FAULTS.join(",")}` : "";
-  return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with ${formatCheckFlag(plan, "--recover-within 15m")}${faults}.`;
+  return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with --recover-within 15m${faults}.`;
 }
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {

@@ -11,7 +11,7 @@ import type { Checkpoint } from "../../../service/data/data.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
-import { type AppPlan, formatCheckFlag, JOB_PAIR_IDS } from "../../../service/plan.ts";
+import { type AppPlan, JOB_PAIR_IDS } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/calls.ts";
 import { listBullQueues, listFinishedFollowUps } from "../../../service/queues/bull-keys.ts";
 import {
@@ -101,7 +101,7 @@ export class JobSource implements ActionSource {
     return [
       ...(this.facts ? [describeQueueData(this.facts)] : []),
       ...(this.hosts.length === 0 && !this.additions.hasDefaultStubs
-        ? ["calls to external services, which need stubs (--network private)"]
+        ? ["calls to external services, which have no stubs with --network host"]
         : []),
     ];
   }
@@ -282,7 +282,7 @@ interface WrittenData {
 
 export const describeMissingEffect = (plan: AppPlan): string =>
   `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
-  `If it writes to PostgreSQL, add --postgres; for a file, add ${formatCheckFlag(plan, "--effect-command")}; for a log line, add ${formatCheckFlag(plan, "--effect")}. If it sleeps before its work, add --background-within.`;
+  `If it writes to PostgreSQL, add --postgres; for a file, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.`;
 
 const adviseOnRedisTls = (process: string): string =>
   `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`;

@@ -13,7 +13,7 @@ import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts"
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 import { appOptions } from "../../../../../harness/jobs/options.ts";
-import { DEFAULT_FAULTS, getSituation } from "../../../../../harness/jobs/situations.ts";
+import { DEFAULT_FAULTS } from "../../../../../harness/jobs/situations.ts";
 import { virtualOptions } from "../../../../../harness/jobs/virtual/options.ts";
 import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
 
@@ -121,8 +121,8 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
     expect(await dryRun(withQueue(mode))).toMatchObject({
       mode: name,
       workers: Number(mode.defaults.workers ?? 3),
-      network: mode.defaults.network,
-      possibleFaults: mode.faults.filter((fault) => !getSituation(fault).needsStubs),
+      network: "private",
+      possibleFaults: mode.faults,
     });
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });

@@ -33,16 +33,16 @@ async function plan(options) {
 }
 
 describe.each([{ bullmq: "q" }, { start: "node enqueue.mjs {id}" }, { start: "node enqueue.mjs" }])("%j", (source) => {
-  test.each(PAIRS)("keeps every row and the stubs in a private network with %j", async (pair) => {
-    const { stepped, hasStubs } = await plan({ ...source, ...pair, network: "private" });
+  test.each(PAIRS)("keeps every row and the stubs with %j", async (pair) => {
+    const { stepped, hasStubs } = await plan({ ...source, ...pair });
     expect([stepped.toSorted(), hasStubs]).toEqual([WORKER_FAULTS.toSorted(), true]);
   });
 
-  test.each(PAIRS)("names each row that it cannot step with %j", async (pair) => {
-    const { stepped, skippedTests, hasStubs } = await plan({ ...source, ...pair });
+  test.each(EFFECTS)("names each row that --network host rules out with %j", async (pair) => {
+    const { stepped, skippedTests } = await plan({ ...source, ...pair, network: "host" });
     const named = skippedTests.map((line) => line.split(" ", 1)[0]);
     expect(WORKER_FAULTS.filter((fault) => !stepped.includes(fault) && !named.includes(fault))).toEqual([]);
-    expect(skippedTests.join().includes("it needs stubs, so add --network private")).toBe(!hasStubs);
+    expect(skippedTests.join()).toContain("it needs stubs, so leave out --network host");
   });
 });
 
@@ -53,8 +53,8 @@ test("a named outage needs no effect option, and gets stubs", async () => {
   });
 });
 
-test("a check keeps this machine's network, and adds the outages", async () => {
+test("a check keeps the private network, and adds the outages", async () => {
   const { network, stepped, timed } = await plan({ bullmq: "q", never: "FATAL" });
-  expect([network, stepped]).toEqual(["host", expect.arrayContaining(["redeliver", "worker-kill"])]);
+  expect([network, stepped]).toEqual(["private", expect.arrayContaining(["redeliver", "worker-kill"])]);
   expect(timed).toEqual(expect.arrayContaining(["redis-restart", "worker-stop"]));
 });
