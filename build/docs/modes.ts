@@ -30,7 +30,7 @@ export function modesSection(): string {
   ].join("\n\n");
 }
 
-function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: AppRunMode): string {
+function describeMode({ name, needs, refuses, faults }: AppRunMode): string {
   const flag = (key: AppOptionKey) => code(`--${flagName(key)}`);
   const refused = [...new Set(refuses.flatMap(({ options }) => options))].map((key) => {
     const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
@@ -40,8 +40,6 @@ function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: 
     Requires: needs.map((need) => APP_MODE_REQUIREMENTS[need]).join("; "),
     Faults: faults.map(code).join(", "),
     Rejects: refused.join(", "),
-    Ignores: ignores.map(flag).join(", "),
-    "Ignores in `--only-faults`": ignoredFaults.map(code).join(", "),
   };
   const lines = Object.entries(lists).flatMap(([title, text]) => (text === "" ? [] : `- **${title}:** ${text}.`));
   return `#### ${name[0]!.toUpperCase()}${name.slice(1)}\n\n${lines.join("\n")}`;

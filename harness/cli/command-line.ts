@@ -154,7 +154,10 @@ export async function resolveCommand(
   if (values.printConfig !== true) return input;
   return {
     ...input,
-    printed: formatConfig(command.options, options, { json: values.json === true, path: file?.path }),
+    printed: formatConfig(command.options, command.complete?.(options) ?? options, {
+      json: values.json === true,
+      path: file?.path,
+    }),
   };
 }
 

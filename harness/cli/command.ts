@@ -34,6 +34,8 @@ export interface Command<Table extends OptionTable = OptionTable> {
   firstExampleCount?: number;
   /** True: a signal is the normal way to end the command. */
   untilSignal?: boolean;
+  /** The values that a run would use, for `--print-config`, if some defaults depend on other options. */
+  complete?(options: ResolvedOptions<Table>): ResolvedOptions<Table>;
   /** Runs the command, and returns the exit code. */
   run(input: CommandInput<Table>, io: CommandIo): Promise<number> | number;
 }

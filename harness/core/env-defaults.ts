@@ -25,7 +25,7 @@ const TEST_VALUES: readonly (readonly [RegExp, string])[] = [
 const KEPT_EMPTY = /REDIS.*(USER(NAME)?|PASS(WORD)?)$/;
 
 /**
- * The file's values for the variables that neither the environment nor the project's `.env` files set.
+ * The file's values for the variables that neither the environment nor the project's other `.env` files set.
  * @throws UsageError if the file does not exist
  */
 export function readEnvDefaults(
@@ -36,7 +36,7 @@ export function readEnvDefaults(
   const path = resolve(cwd, file);
   if (!tryOr(() => statSync(path).isFile(), false))
     throw invalidOptionsError(`--env-defaults ${file}: there is no such file. Name one such as .env.example.`);
-  const given = { ...readLoadedVariables(cwd), ...environment };
+  const given = { ...readLoadedVariables(cwd, path), ...environment };
   const missing = Object.entries(readVariables(path))
     .filter(([name]) => given[name] === undefined)
     .map(([name, text]): [string, string] => [name, KEPT_EMPTY.test(name) ? "" : text || findTestValue(name)]);

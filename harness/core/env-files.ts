@@ -51,11 +51,11 @@ export function findEnvFiles(cwd: string, commands: readonly string[] = [], env:
 }
 
 /** The variables of the `.env` files that common loaders read. The first file that has a variable wins. */
-export const readLoadedVariables = (cwd: string): Record<string, string> =>
+export const readLoadedVariables = (cwd: string, skippedPath?: string): Record<string, string> =>
   Object.assign(
     {},
     ...findEnvFiles(cwd)
-      .flatMap(({ isLoaded, variables }) => (isLoaded ? [variables] : []))
+      .flatMap(({ path, isLoaded, variables }) => (isLoaded && path !== skippedPath ? [variables] : []))
       .reverse(),
   );
 

@@ -198,7 +198,8 @@ export const lockOptions = {
     type: durationParser(),
     whenAbsent: "never",
     examples: ["2s"],
-    summary: "How often a worker renews the lock. Only for locks that do not renew themselves",
+    summary:
+      "How often a worker renews the lock. Only for locks that have an extend method, and do not renew themselves",
   }),
   commandTimeout: option({
     group: lock,

@@ -31,7 +31,8 @@ export const app: Benchmark = {
 
 /** Runs `harness app` on the mail worker, and resolves with the time to the verdict in seconds. */
 async function runService(guarantee: string, status: string, ...flags: string[]): Promise<number> {
-  const service = ["--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail", "--guarantee", guarantee];
+  const listen = flags.includes("--virtual") ? [] : ["--listen", "0"];
+  const service = [...listen, "--effect", "sent (\\S+)", "--bullmq", "mail", "--guarantee", guarantee];
   const { result, seconds } = await harness(PROGRAMS, ["app", ...flags, ...service, "--", "node", "worker.mjs"]);
   if (result.status !== status) throw new Error(`The run should have ${status}: ${result.statusReason}`);
   return seconds;

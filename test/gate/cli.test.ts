@@ -322,6 +322,14 @@ describe("configuration", () => {
     expect(exitCode).toBe(64);
   });
 
+  test.each([
+    ["app --virtual", { workers: "2", jobs: "4" }],
+    ["lock --sweep rate", { faults: ["none"], duration: "3s" }],
+  ])("%s --print-config shows the defaults of that mode", async (line, expected) => {
+    const { values } = JSON.parse((await harness([...line.split(" "), "--print-config", "--json"])).stdout);
+    for (const [key, value] of Object.entries(expected)) expect(values[key].value).toEqual(value);
+  });
+
   test("--print-config masks a Redis password", async () => {
     const { stdout } = await harness(["lock", "--print-config", "--redis", "redis://user:secret@host:6379/0"]);
     expect(stdout).toContain("redis://user:***@host:6379/0");

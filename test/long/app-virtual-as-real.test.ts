@@ -85,15 +85,7 @@ test("--never treats a carriage return in the program's output as a line break",
   expect(run.violated).toEqual(["never"]);
 });
 
-test("a virtual-time result lists what it did not test and the options that it ignored", async () => {
-  const { result } = await runProgram(
-    serve(),
-    ...requests,
-    "--only-faults",
-    "reset",
-    "--never",
-    "BAD",
-    "--show-output",
-  );
-  expect(result.leftOut.join("; ")).toMatch(/Node's own warnings.*; --show-output, which virtual time ignores/);
+test("a virtual-time result lists what it did not test", async () => {
+  const { result } = await runProgram(serve(), ...requests, "--only-faults", "reset", "--never", "BAD");
+  expect(result.leftOut.join("; ")).toMatch(/Node's own warnings/);
 });

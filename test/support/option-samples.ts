@@ -1,4 +1,4 @@
-// One ordinary use of every option of `lock`, `app` and `converge`. An option that is not listed here gets its first example, or each
+// One ordinary use of every option of the commands that plan a run. An option that is not listed here gets its first example, or each
 // of its choices. One that has neither makes `listOptionSamples` throw, so that no new option escapes the tests that use it.
 import { commonOptions, knownFindingsOptions } from "../../harness/commands/config/common-options.ts";
 import type { OptionTable } from "../../harness/core/config/option.ts";
@@ -15,6 +15,8 @@ const REQUESTS = { start: "", request: "POST /orders/{id}" };
 const BULLMQ = { start: "", bullmq: "mail" };
 const VIRTUAL = { virtual: "true" };
 const AGENTS = { agents: REDIS, schedules: "30" };
+const OWN_LOCK = { lock: "examples/lock/lock.ts" };
+const CALLED_LOCK = { ...OWN_LOCK, call: "withLock(name, ttlMs, work)" };
 const EXHAUSTIVE = { exhaustive: "true", depth: "1" };
 
 /** For each option: its values, and optionally the options that it requires. An empty text removes one of the test's own options. */
@@ -33,6 +35,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     renews: [["true"], { lock: "examples/lock/lock.ts", call: "withLock(name, ttlMs, work)" }],
     check: [["test/fixtures/locks/passing-check.mjs"]],
     ttl: [["30s"]],
+    renewEvery: [["2s"], { lock: "simple-redis-mutex" }],
     commandTimeout: [["5s"]],
     queue: [["bullmq"]],
     visibility: [["1s"]],
@@ -41,11 +44,11 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     faults: [["default", "harsh", "none", "redis-pause(at=1s, for=2s)"]],
     redis: [[REDIS]],
     toxiproxy: [["http://127.0.0.1:1"], { faults: "latency(base=1ms)" }],
-    allowFaultsOnExternal: [["true"], { redis: REDIS }],
+    allowFaultsOnExternal: [["true"], { redis: REDIS, faults: "redis-pause(at=1s, for=2s)" }],
     allowSaturation: [["true"], { redis: REDIS }],
     remoteWorkers: [["1"]],
-    joinHost: [["127.0.0.1"], REMOTE],
-    joinPort: [["0"], REMOTE],
+    joinHost: [["127.0.0.2"], REMOTE],
+    joinPort: [["7071"], REMOTE],
     joinToken: [["a-token"], REMOTE],
     redisBin: [["redis-server"]],
     seed: [["2"]],
@@ -91,8 +94,30 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     onlyFaults: [["worker-kill", "redeliver"]],
     seed: [["2"]],
   },
+  matrix: {
+    call: [["withLock(name, ttlMs, work)"], OWN_LOCK],
+    renews: [["true"], CALLED_LOCK],
+    repeat: [["2"]],
+    seed: [["2"]],
+    sideBySide: [["3"]],
+    redisBin: [["redis-server"]],
+  },
+  explore: {
+    lock: [["set-nx-renewing"]],
+    call: [["withLock(name, ttlMs, work)"], OWN_LOCK],
+    renews: [["true"], CALLED_LOCK],
+    check: [["test/fixtures/locks/passing-check.mjs"]],
+    time: [["5s"]],
+    schedules: [["50"]],
+    cores: [["1"]],
+    seed: [["2"]],
+    agents: [[REDIS], AGENTS],
+    shards: [["2"], AGENTS],
+    agentQueue: [["other"], AGENTS],
+  },
+  compare: { pairs: [["3"]], round: [["1s"]], seed: [["2"]] },
   converge: {
-    crdtArgs: [["{}"]],
+    crdtArgs: [['{"width":2}'], { crdt: "document" }],
     regions: [["2"]],
     zoo: [["true"], { crdt: "" }],
     ops: [["1"]],
@@ -122,6 +147,8 @@ export function listOptionSamples(command: string, table: OptionTable): Sample[]
     const usual = option.boolean ? [String(option.default !== "true")] : (option.choices ?? example);
     const [values = usual, requires] = SAMPLES[command]?.[key] ?? [];
     if (!values) throw new Error(`Add a sample of ${command}'s option ${key} to test/support/option-samples.ts.`);
-    return values.map((value) => ({ ...requires, [key]: value }));
+    // The sampled option comes last.
+    const { [key]: _, ...others } = requires ?? {};
+    return values.map((value) => ({ ...others, [key]: value }));
   });
 }

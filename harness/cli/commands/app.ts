@@ -1,3 +1,4 @@
+import { applyModeDefaults } from "../../commands/app/check.ts";
 import { addModeNotesToOptionHelp } from "../../commands/app/describe-modes.ts";
 import { APP_RUN_MODES, describeFlagsSelectingMode } from "../../commands/app/modes.ts";
 import { explainRejectedRun, prepareAppRun } from "../../commands/app/prepare.ts";
@@ -61,6 +62,7 @@ export const command = defineCommand({
       does: "starts an API and three workers together",
     },
   ],
+  complete: (options) => applyModeDefaults(options).options,
   async run({ options, file, positionals }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
     const { request, planText, record } = await prepareAppRun(options, positionals, context).catch(

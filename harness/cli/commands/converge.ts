@@ -1,4 +1,4 @@
-import { convergeOptionTable, makeConvergeRequest } from "../../commands/converge/request.ts";
+import { completeConvergeOptions, convergeOptionTable, makeConvergeRequest } from "../../commands/converge/request.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -16,6 +16,7 @@ export const command = defineCommand({
     },
     { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
   ],
+  complete: completeConvergeOptions,
   async run({ options, file }, io) {
     const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {

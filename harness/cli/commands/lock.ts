@@ -1,4 +1,4 @@
-import { lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
+import { completeLockOptions, lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
 import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -40,6 +40,7 @@ export const command = defineCommand({
       does: "prints the plan for your own faults, without running it",
     },
   ],
+  complete: (options) => completeLockOptions(options).options,
   async run({ options, file }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
     const request = await makeLockRequest(options, context);

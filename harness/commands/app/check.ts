@@ -1,4 +1,5 @@
 import { randomInt } from "node:crypto";
+import { withOptionDefaults } from "../../core/config/option.ts";
 import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
@@ -12,7 +13,7 @@ import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./co
 import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
 import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
-import type { AppOptions, ValidatedAppCommand } from "./request.ts";
+import { type AppOptions, appOptionTable, type ValidatedAppCommand } from "./request.ts";
 
 /**
  * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode, and builds the
@@ -25,18 +26,12 @@ export async function validateAppOptions(
   context: CommandRequestContext,
 ): Promise<ValidatedAppCommand> {
   registerArgumentSecrets(command);
-  const { texts, origins } = resolved;
-  const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
-  const given = Object.fromEntries(keys.map((key) => [key, [...(texts[key] ?? [])]]));
-  const mode = chooseAppRunMode(given);
-  const defaults =
-    mode.runner === "trials" && isWorkerTest(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
-  const options = applyDefaults(resolved, resolved.values.redis ? { ...defaults, network: "host" } : defaults);
-  const { values } = options;
+  const { given, mode, options } = applyModeDefaults(resolved);
+  const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
   const effectFile = resolveOptionPath(values.effectFile, origins.effectFile, context);
   const plan = buildAppPlanFromOptions({ ...values, seed, effectFile }, command, mode);
-  const configured = keys.filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
+  const configured = Object.keys(given).filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
   const requested = { given, configured, plan, cwd: context.cwd };
 
   // Report unsupported options first, so that no later error message recommends one of them.
@@ -54,14 +49,23 @@ export async function validateAppOptions(
 
 const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";
 
-/**
- * Applies the defaults of the selected `harness app` mode, such as virtual time. `texts` and `origins` keep the user's raw input,
- * which is stored for replays.
- */
-function applyDefaults(options: AppOptions, defaults: AppRunMode["defaults"] & { network?: "host" }): AppOptions {
-  const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
-  const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));
-  return { ...options, values: { ...options.values, ...values } };
+/** Selects the mode, and applies its defaults. `given` has only the options that the user set, which are stored for replays. */
+export function applyModeDefaults(resolved: AppOptions): {
+  given: Record<string, string[]>;
+  mode: AppRunMode;
+  options: AppOptions;
+} {
+  const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
+  const given = Object.fromEntries(keys.map((key) => [key, [...(resolved.texts[key] ?? [])]]));
+  const mode = chooseAppRunMode(given);
+  const defaults =
+    mode.runner === "trials" && isWorkerTest(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
+  const options = withOptionDefaults(
+    appOptionTable,
+    resolved,
+    resolved.values.redis ? { ...defaults, network: "host" } : defaults,
+  );
+  return { given, mode, options };
 }
 
 function refuseMissingServers({ values }: AppOptions, mode: AppRunMode): void {

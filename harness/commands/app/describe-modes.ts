@@ -1,5 +1,5 @@
-// Generates the mode-specific text of `harness app --help` and `--dry-run` from the table of modes.
-import { flagName, type OptionTable, type ResolvedOptions } from "../../core/config/option.ts";
+// Generates the mode-specific text of `harness app --help` from the table of modes.
+import type { OptionTable } from "../../core/config/option.ts";
 import {
   ALWAYS_ACCEPTED_OPTION_VALUES,
   APP_RUN_MODES,
@@ -19,11 +19,10 @@ function nameModes(some: readonly AppRunMode[]): string {
   return `for ${some.map(({ name }) => name).join(" and ")}`;
 }
 
-const usesOption = (mode: AppRunMode, key: AppOptionKey): boolean =>
-  !modeRejectsOption(mode, key) && !mode.ignores.includes(key);
-
 function describeUse(key: AppOptionKey): string[] {
-  const [users, others] = [true, false].map((uses) => APP_RUN_MODES.filter((mode) => usesOption(mode, key) === uses));
+  const [users, others] = [true, false].map((uses) =>
+    APP_RUN_MODES.filter((mode) => modeRejectsOption(mode, key) !== uses),
+  );
   if (others!.length === 0) return [];
   const scope = others!.length === 1 ? `Not ${nameModes(others!)}` : `Only ${nameModes(users!)}`;
   const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
@@ -55,7 +54,3 @@ export function addModeNotesToOptionHelp<Table extends OptionTable>(table: Table
   });
   return Object.fromEntries(described);
 }
-
-/** Lists the user's flags that have no effect in the selected mode of `harness app`. */
-export const listIgnoredFlags = (mode: AppRunMode, origins: ResolvedOptions<OptionTable>["origins"]): string[] =>
-  mode.ignores.filter((key) => origins[key]?.kind === "flag").map((key) => `--${flagName(key)}`);

@@ -42,16 +42,13 @@ export interface AppRunMode {
   isVirtual: boolean;
   /** The mode's one-line description in `harness app --help`. */
   summary: string;
-  /** The options that this mode of `harness app` rejects. Options in neither `refuses` nor `ignores` are supported. */
+  /** The options that this mode of `harness app` rejects. Every other option takes effect. */
   refuses: readonly UnsupportedOptionGroup[];
-  ignores: readonly AppOptionKey[];
   needs: readonly (keyof typeof APP_MODE_REQUIREMENTS)[];
   /** Mode-specific option defaults, in command-line syntax. */
   defaults: { workers?: string; jobs?: string };
   /** The faults that the mode can inject, by their names in `--only-faults`. */
   faults: readonly DefaultFaultName[];
-  /** Fault names that `--only-faults` accepts but that have no effect in this mode. */
-  ignoredFaults: readonly DefaultFaultName[];
   /**
    * Selects how `prepare.ts` runs the mode: fault trials on real processes, a search in virtual time, or a search on reused real
    * processes.
@@ -87,9 +84,26 @@ const NOT_ON_WARM_PROCESSES: UnsupportedOptionGroup = {
   options: ["faults", "topology", "redis"],
   reason: "does not work with --scenario or --tests, which use one private Redis and their own set of faults",
 };
-
-const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin", "sentinelName"] as const;
-const IGNORED_BY_ACTIONS = ["data", "jobs", "rate", "assume"] as const;
+const ONLY_FOR_REAL_PROCESSES: UnsupportedOptionGroup = {
+  options: ["showOutput", "listen", "redisBin"],
+  reason: "applies only to real processes",
+  mayBeConfigured: true,
+};
+const ONLY_FOR_OUTAGES: UnsupportedOptionGroup = {
+  options: ["duration", "sentinelName"],
+  reason: "applies only to jobs on real processes",
+  mayBeConfigured: true,
+};
+const ONLY_FOR_GENERATED_JOBS: UnsupportedOptionGroup = {
+  ...JOB_ONLY_OPTIONS,
+  options: ["data", "jobs", "rate", "assume"],
+  mayBeConfigured: true,
+};
+const ONLY_FOR_SIMULATIONS: UnsupportedOptionGroup = {
+  options: ["cores"],
+  reason: "applies only with --virtual",
+  mayBeConfigured: true,
+};
 
 const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] =>
   DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch?.some((part) => parts.includes(part)));
@@ -108,11 +122,9 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     isVirtual: false,
     summary: "The worker test, and outages under load, in any language",
     refuses: [ONLY_FOR_SEARCHES],
-    ignores: [],
     needs: ["reachableTicks"],
     defaults: {},
     faults: DEFAULT_FAULTS,
-    ignoredFaults: [],
     runner: "trials",
   },
   {
@@ -120,12 +132,10 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     work: "jobs",
     isVirtual: true,
     summary: "Faults at each database command, for Node",
-    refuses: [NOT_IN_VIRTUAL_TIME],
-    ignores: IGNORED_IN_VIRTUAL_TIME,
+    refuses: [NOT_IN_VIRTUAL_TIME, ONLY_FOR_REAL_PROCESSES, ONLY_FOR_OUTAGES],
     needs: ["nodeCommands", "visibleWork"],
     defaults: { workers: "2", jobs: "4" },
     faults: VIRTUAL_FAULTS,
-    ignoredFaults: [],
     runner: "virtualSearch",
   },
   {
@@ -133,12 +143,10 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     work: "actions",
     isVirtual: false,
     summary: "Race conditions between requests, in any language",
-    refuses: [JOB_ONLY_OPTIONS, NOT_ON_WARM_PROCESSES],
-    ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
+    refuses: [JOB_ONLY_OPTIONS, ONLY_FOR_GENERATED_JOBS, NOT_ON_WARM_PROCESSES, ONLY_FOR_OUTAGES, ONLY_FOR_SIMULATIONS],
     needs: [],
     defaults: { workers: "2" },
     faults: [...findFaultsWith(listScenarioFaults("warm")), "redeliver"],
-    ignoredFaults: [],
     runner: "warmSearch",
   },
   {
@@ -146,12 +154,16 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     work: "actions",
     isVirtual: true,
     summary: "Race conditions, with more faults, for Node",
-    refuses: [JOB_ONLY_OPTIONS, NOT_IN_VIRTUAL_TIME],
-    ignores: [...IGNORED_BY_ACTIONS, ...IGNORED_IN_VIRTUAL_TIME],
+    refuses: [
+      JOB_ONLY_OPTIONS,
+      ONLY_FOR_GENERATED_JOBS,
+      NOT_IN_VIRTUAL_TIME,
+      ONLY_FOR_REAL_PROCESSES,
+      ONLY_FOR_OUTAGES,
+    ],
     needs: ["nodeCommands"],
     defaults: { workers: "2" },
     faults: VIRTUAL_ACTION_FAULTS,
-    ignoredFaults: VIRTUAL_FAULTS.filter((name) => !VIRTUAL_ACTION_FAULTS.includes(name)),
     runner: "virtualSearch",
   },
 ];

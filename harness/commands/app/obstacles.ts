@@ -5,7 +5,7 @@ import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../jobs/outages/ticks.ts";
-import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../jobs/situations.ts";
+import { listDefaultFaultsImplementedBy } from "../../jobs/situations.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
 import { explainFixedClock } from "../../service/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../service/plan.ts";
@@ -51,8 +51,7 @@ export function listRejectedOptionsOfGroup(
 }
 
 export function listUnsupportedFaults(mode: AppRunMode, given: RawAppOptions): UnsupportedRunReason[] {
-  const isTaken = (name: DefaultFaultName) => mode.faults.includes(name) || mode.ignoredFaults.includes(name);
-  const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !isTaken(name));
+  const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !mode.faults.includes(name));
   return missing.map((name) => {
     const namesake = listDefaultFaultsImplementedBy(name).find((other) => mode.faults.includes(other));
     return {

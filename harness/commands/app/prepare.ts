@@ -13,7 +13,6 @@ import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { validateAppOptions } from "./check.ts";
 import { NothingToCheckError } from "./contradictions.ts";
-import { listIgnoredFlags } from "./describe-modes.ts";
 import { type AppRunMode, chooseAppRunMode } from "./modes.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
 import {
@@ -122,7 +121,7 @@ const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand): Netwo
   allowedPorts: values.allowPort,
 });
 
-/** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults, ignored flags and skipped tests. */
+/** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults and skipped tests. */
 function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: object = {}): string {
   const { schema, kind, ...rest } = plan;
   return serializePlan({
@@ -133,7 +132,6 @@ function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: obje
     possibleFaults:
       plan.situations?.flatMap(({ fault, runs }) => (runs.length > 0 ? fault : [])) ??
       mode.faults.filter((fault) => isFaultRequested(options.values, fault)),
-    ignoredFlags: listIgnoredFlags(mode, options.origins),
     skippedTests: listSkippedTests(options.values, plan, mode.isVirtual),
     ...rest,
     ...ofRunner,

@@ -77,6 +77,8 @@ export async function makeInterleavedCompareRequest(
     throw new UsageError(`A ${base.kind} run cannot be compared with a ${head.kind} run.`, { code: "NOT_COMPARABLE" });
   }
   // `harness matrix` has no timed rounds to repeat, so run it only once for the base and once for the head.
+  const unused = (["pairs", "round"] as const).find((key) => options.origins[key]?.kind === "flag");
+  if (base.kind === "matrix" && unused) throw invalidOptionsError(`A matrix has no rounds. Remove --${unused}.`);
   const pairs = base.kind === "matrix" ? 1 : values.pairs;
   const roundMs = round ?? defaultRoundMs[base.kind];
   return { ...request, base, head, pairs, roundMs, calibrate, seed };

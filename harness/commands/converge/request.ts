@@ -26,12 +26,16 @@ export const convergeOptionTable = { ...convergeOptions, ...knownFindingsOptions
 
 type ConvergeFlags = ResolvedOptions<typeof convergeOptionTable>;
 
+/** Drops the configured options that a flag replaces, such as `time` if `--schedules` is given. */
+export const completeConvergeOptions = (asked: ConvergeFlags): ConvergeFlags =>
+  resetOverriddenOptions(convergeOptionTable, asked, OVERRIDES);
+
 /** Validates the options of `harness converge` and builds its plan, without starting the run. @throws UsageError */
 export async function makeConvergeRequest(
   asked: ConvergeFlags,
   context: CommandRequestContext,
 ): Promise<ConvergeRequest> {
-  const options = resetOverriddenOptions(convergeOptionTable, asked, OVERRIDES);
+  const options = completeConvergeOptions(asked);
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
   refuseImpossible(values, origins);

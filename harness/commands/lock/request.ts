@@ -97,7 +97,7 @@ type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
 /** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
-  const { options, adjustments } = completeOptions(given);
+  const { options, adjustments } = completeLockOptions(given);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
   const { plan, parts, sweep, tests, locks } = await planRun(options, context, seed);
@@ -142,7 +142,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
 }
 
 /** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
-function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
+export function completeLockOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
   const swept = withOptionDefaults(lockOptionTable, given, {
     ...choosePauseDefaults(given.values),
     ...chooseFixedKeyDefaults(given),
@@ -310,9 +310,24 @@ async function loadWorkloads(
     })),
   );
   refuseUnusedRenews(texts, values.renews, options.origins);
+  refuseUnusedRenewEvery(values, locks);
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueueAdapter(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };
+}
+
+/** A worker can renew only a lock that has `extend`, and does not renew itself. */
+function refuseUnusedRenewEvery({ renewEvery }: LockOptionValues, locks: readonly LoadedLockAdapter[]): void {
+  if (renewEvery === undefined || locks.some(({ capabilities }) => capabilities?.renewal === "manual")) return;
+  const interval = formatDurationMs(renewEvery);
+  const reasons = locks.map(
+    ({ found, capabilities }) =>
+      `${found.ref.name} ${capabilities?.renewal === "auto" ? "renews itself" : "has no extend method"}`,
+  );
+  throw invalidOptionsError(
+    `--renew-every ${interval} would have no effect: ${reasons.join(", and ")}. Remove it. ` +
+      `For a built-in lock that renews at this interval, use --lock 'set-nx-renewing(renewEveryMs=${interval})'.`,
+  );
 }
 
 interface Shape {

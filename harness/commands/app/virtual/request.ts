@@ -2,7 +2,6 @@ import { replayCommand } from "../../../core/config/rerun-command.ts";
 import { REAL_RUN_ONLY_FAULTS } from "../../../jobs/virtual/faults.ts";
 import { listUnseenWork } from "../../../service/plan.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
-import { listIgnoredFlags } from "../describe-modes.ts";
 import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
 import { makeAppFaultSearchRequest } from "../search-request.ts";
 
@@ -13,16 +12,11 @@ const ON_BOTH_TESTBEDS = Object.fromEntries(
 const UNCOMPARED_ROWS_NOTE =
   "writes that --effect-sql does not select (add --check, or run the faults worker-kill and redeliver without --virtual)";
 
-/**
- * Lists the flags and checks that have no effect in virtual time. They are reported, not rejected, so that adding `--virtual` keeps
- * a command working.
- */
-function listIgnored({ mode, options }: ValidatedAppCommand): string[] {
-  const flags = listIgnoredFlags(mode, options.origins);
+/** Lists what the user's checks cannot see in virtual time. */
+function listUnseen({ options }: ValidatedAppCommand): string[] {
   return [
     ...(options.values.never.length > 0 ? ["Node's own warnings, which --never does not see in virtual time"] : []),
     ...(options.values.effectSql === undefined ? [] : [UNCOMPARED_ROWS_NOTE]),
-    ...(flags.length > 0 ? [`${flags.join(", ")}, which virtual time ignores`] : []),
   ];
 }
 
@@ -33,7 +27,7 @@ export async function makeVirtualAppRequest(app: ValidatedAppCommand): Promise<S
   // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
   const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")
-    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listIgnored(app)] };
+    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listUnseen(app)] };
   const withoutVirtual = replayCommand("app", ON_BOTH_TESTBEDS, options, { seed: plan.seed });
   return { ...request, warmCommand: withoutVirtual + formatProgramArguments(command) };
 }

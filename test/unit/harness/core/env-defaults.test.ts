@@ -22,3 +22,7 @@ test("empty addresses and secrets get test values", () => {
 test("a missing file is a usage error", () => {
   expect(() => readEnvDefaults("nowhere", project({}), {})).toThrow("--env-defaults nowhere: there is no such file");
 });
+
+test("a stage's file counts if it is the one named", () => {
+  expect(readEnvDefaults(".env.test", project({ ".env.test": "A=1" }), {})).toEqual({ A: "1" });
+});

@@ -127,15 +127,13 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
 
-  test("each mode of harness app rejects unsupported options and faults by name, and accepts ignored ones", async () => {
+  test("each mode of harness app rejects unsupported options and faults by name", async () => {
     // These options are skipped, because they select another mode.
     const choosers = ["tests", ...(mode.isVirtual ? [] : ["start", "bullmq"])];
     for (const key of mode.refuses.flatMap(({ options }) => options).filter((key) => !choosers.includes(key)))
       expect(await findRefusal({ ...makeValid(mode), [key]: SAMPLES[key] })).toContain(`--${flagName(key)}`);
-    for (const key of mode.ignores)
-      expect((await dryRun({ ...makeValid(mode), [key]: SAMPLES[key] })).ignoredFlags).toEqual([`--${flagName(key)}`]);
     for (const onlyFaults of DEFAULT_FAULTS) {
-      const isTaken = [...mode.faults, ...mode.ignoredFaults].includes(onlyFaults);
+      const isTaken = mode.faults.includes(onlyFaults);
       const refusal = await findRefusal({ ...withQueue(mode), onlyFaults });
       expect(refusal).toMatch(isTaken ? /^$/ : `--only-faults ${onlyFaults} does not work`);
     }

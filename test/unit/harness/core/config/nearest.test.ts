@@ -22,3 +22,7 @@ test("didYouMean suggests the nearest name, or else lists all names", () => {
   expect(didYouMean("xyz", ["a1", "b2"])).toBe(" There is: a1, b2.");
   expect(didYouMean("xyz", [])).toBe("");
 });
+
+test("didYouMean suggests the names that contain a word", () => {
+  expect(didYouMean("lww", ["or-set", "lww-register", "row-lww"])).toBe(" Did you mean one of lww-register, row-lww?");
+});
