@@ -3,17 +3,17 @@ import { existsSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { registerEnvFileSecrets } from "../core/env-files.ts";
 import { UsageError } from "../core/errors.ts";
-import { openConnectionGuard } from "../core/own-servers/guard.ts";
+import { redactSecrets, registerSecret } from "../core/secrets.ts";
+import { killUserPrograms, type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
+import { isInPrivateNetwork } from "../sandbox/namespaces.ts";
+import { openConnectionGuard } from "../sandbox/servers/guard.ts";
 import {
   assertAddressesRedirectable,
   findDatabaseScheme,
   findUserServerAddresses,
   redirectAddressesToTestServers,
-} from "../core/own-servers/own-servers.ts";
-import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
-import { warnOfUnisolatedPrograms } from "../core/own-servers/unguarded.ts";
-import { redactSecrets, registerSecret } from "../core/secrets.ts";
-import { killUserPrograms, type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
+} from "../sandbox/servers/own-servers.ts";
+import { warnOfUnisolatedPrograms } from "../sandbox/servers/unguarded.ts";
 import { POSTGRES_PORT } from "./address.ts";
 import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";

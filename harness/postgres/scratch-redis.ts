@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import net from "node:net";
-import type { TestServerAddress } from "../core/own-servers/addresses.ts";
-import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import type { RedisServer } from "../redis/server.ts";
+import { isInPrivateNetwork } from "../sandbox/namespaces.ts";
+import type { TestServerAddress } from "../sandbox/servers/addresses.ts";
 
 const LOOPBACK = "127.0.0.1";
 const USUAL_PORT = 6_379;

@@ -3,10 +3,10 @@ import net from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, expect, onTestFinished, test } from "vitest";
-import { openConnectionGuard } from "../../harness/core/own-servers/guard.ts";
-import { interceptConnect } from "../../harness/core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../harness/core/intercept-connect.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { terminateTls } from "../../harness/core/tls/terminate.ts";
+import { openConnectionGuard } from "../../harness/sandbox/servers/guard.ts";
 import { until } from "../support/run-harness.ts";
 import { project } from "../support/simulations/project.ts";
 

@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { findNamespaceLauncher } from "../../harness/core/own-servers/private-network.ts";
+import { findNamespaceLauncher } from "../../harness/sandbox/namespaces.ts";
 import { bin, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 

@@ -5,7 +5,6 @@ import { wrapAtSpaces } from "../../commands/terminal.ts";
 import { readHoldfastVersionInfo } from "../../commands/version.ts";
 import { flag, listOption, redisUrlParser, shellQuote, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { assertCanListen } from "../../core/ports.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -15,6 +14,7 @@ import { thisMachine } from "../../redis/find-system.ts";
 import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../redis/leftover-keys.ts";
 import { hasApt } from "../../redis/private-copy.ts";
 import { withExternalServer } from "../../redis/topologies/external.ts";
+import { findNamespaceLauncher } from "../../sandbox/namespaces.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
 

@@ -5,19 +5,6 @@ import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
-import type { EnvVariables, TestServerAddress } from "../../core/own-servers/addresses.ts";
-import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
-import { type ConnectionGuard, openConnectionGuard } from "../../core/own-servers/guard.ts";
-import {
-  assertAddressesRedirectable,
-  findDatabaseScheme,
-  findUserServerAddresses,
-  type Project,
-  redirectAddressesToTestServers,
-  type UserServerAddress,
-} from "../../core/own-servers/own-servers.ts";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { warnOfUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { registerEnvSecrets, registerSecret } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
@@ -26,6 +13,19 @@ import { openMovedClock } from "../../jobs/outages/ticks.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
+import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import type { EnvVariables, TestServerAddress } from "../../sandbox/servers/addresses.ts";
+import { listRedisDatabases } from "../../sandbox/servers/addresses.ts";
+import { type ConnectionGuard, openConnectionGuard } from "../../sandbox/servers/guard.ts";
+import {
+  assertAddressesRedirectable,
+  findDatabaseScheme,
+  findUserServerAddresses,
+  type Project,
+  redirectAddressesToTestServers,
+  type UserServerAddress,
+} from "../../sandbox/servers/own-servers.ts";
+import { warnOfUnisolatedPrograms } from "../../sandbox/servers/unguarded.ts";
 import type { Database } from "../../service/effect-lists.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, listCommands } from "../../service/plan.ts";

@@ -1,8 +1,8 @@
 // A search on reused processes repeats each request hundreds of times, so it must not reach real third-party APIs, even without a
 // private network.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { findNamespaceLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
+import { findNamespaceLauncher, isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import { listUnisolatedPrograms } from "../../sandbox/servers/unguarded.ts";
 import { type AppPlan, listRoles } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 

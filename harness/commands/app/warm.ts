@@ -4,7 +4,6 @@
 import { join } from "node:path";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { chooseExtraPort } from "../../jobs/outages/servers.ts";
 import { UntestableJob } from "../../jobs/stepped/source/first-run.ts";
 import { JobSource, type JobSummary } from "../../jobs/stepped/source/source.ts";
@@ -15,6 +14,7 @@ import type { JobRedeliveryOptions } from "../../races/search/job-search.ts";
 import { replayScenario } from "../../races/search/replay.ts";
 import { createUntestedRouteRow } from "../../races/search/routes.ts";
 import { ScenarioSearch } from "../../races/search/search.ts";
+import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";

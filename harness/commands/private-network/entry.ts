@@ -1,7 +1,7 @@
 // The entry point of the child process that executes a run inside a private network (a Linux network namespace).
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
-import { markProcessAsInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { exportRegisteredSecrets, importRegisteredSecrets, redactSecrets } from "../../core/secrets.ts";
+import { markProcessAsInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import type { CommandIo } from "../io.ts";
 import { loadReporters, type NamedReporter } from "../reporters.ts";
 import { handOverPorts } from "./allowed-ports.ts";

@@ -1,7 +1,6 @@
 import { RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
-import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { exportRegisteredSecrets, importRegisteredSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { findPostgres } from "../../postgres/find.ts";
@@ -9,6 +8,7 @@ import { findFaketime } from "../../redis/faketime.ts";
 import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { openRunFolder } from "../../results/store.ts";
+import { findNamespaceLauncher } from "../../sandbox/namespaces.ts";
 import type { CommandIo } from "../io.ts";
 import { HTML_REPORTER_NAME, notifyRunBegin } from "../reporters.ts";
 import type { RecordedRun, RunRequest } from "../run.ts";

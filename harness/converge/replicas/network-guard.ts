@@ -8,7 +8,7 @@ import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import workerThreads from "node:worker_threads";
 import { UsageError } from "../../core/errors.ts";
-import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
 import { DNS_QUERIES, replace } from "../../simulation/node/escapes.ts";
 import { locateError } from "../world/exception.ts";
 import { isGuardedCode } from "./guarded-code.ts";

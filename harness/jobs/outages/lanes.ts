@@ -1,8 +1,8 @@
 // A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so several sets allow parallel tests.
 
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import { findTimetable } from "../../service/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
 import type { Outside } from "./outside.ts";

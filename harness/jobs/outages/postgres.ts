@@ -2,7 +2,6 @@
 // gateway port, its own proxy listener, the tunnel's exit, PostgreSQL.
 
 import net from "node:net";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
@@ -13,6 +12,7 @@ import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { watchStatements } from "../../postgres/statement-watch.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
+import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {

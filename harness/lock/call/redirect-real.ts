@@ -4,7 +4,7 @@ import net from "node:net";
 import tls from "node:tls";
 import type { CreateLock, LockNode } from "../../contracts/lock-adapter.ts";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
-import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
 import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";

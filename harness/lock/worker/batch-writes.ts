@@ -1,5 +1,5 @@
 import { Socket } from "node:net";
-import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
 
 /**
  * Makes each new connection combine its writes from one event loop turn into a single write. This works below the client library, so

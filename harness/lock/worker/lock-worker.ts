@@ -16,12 +16,8 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
+import { type ConnectDestination, type ConnectOverride, interceptConnect } from "../../core/intercept-connect.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
-import {
-  type ConnectDestination,
-  type ConnectOverride,
-  interceptConnect,
-} from "../../core/own-servers/intercept-connect.ts";
 import { registerSecret } from "../../core/secrets.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";

@@ -3,8 +3,6 @@
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
-import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
-import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { freePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -15,6 +13,8 @@ import type { Gateway } from "../../postgres/gateway.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
+import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import type { ConnectionGuard } from "../../sandbox/servers/guard.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
 import { Databases } from "../data/data.ts";
 import type { Database } from "../effect-lists.ts";

@@ -2,8 +2,8 @@
 import { chmodSync } from "node:fs";
 import { resolveDistFile } from "../../core/folders.ts";
 import { isPackageInstalled } from "../../core/installed.ts";
-import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { listUnisolatedPrograms } from "../../sandbox/servers/unguarded.ts";
 import { type AppPlan, listRoles } from "../plan.ts";
 import { StubRouter, type StubRouterOptions } from "../providers/stub-router.ts";
 import { toScenarioError } from "../scenario/load.ts";

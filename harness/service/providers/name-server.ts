@@ -1,6 +1,6 @@
 // The DNS server of a private network. It leads programs in any language to the default stubs, even if they ignore HTTP_PROXY, as SMTP clients do.
 import { createSocket, type Socket } from "node:dgram";
-import { STUB_ADDRESS } from "../../core/own-servers/private-network.ts";
+import { STUB_ADDRESS } from "../../sandbox/namespaces.ts";
 
 const DNS_PORT = 53;
 const HEADER_BYTES = 12;

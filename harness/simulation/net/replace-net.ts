@@ -1,6 +1,6 @@
 import net from "node:net";
 import tls from "node:tls";
-import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
 import { ServerHandle } from "./server-handle.ts";

@@ -1,6 +1,6 @@
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
-import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
 import { withoutEncryption } from "../scene/tls.ts";
 
 export const LOOPBACK = "127.0.0.1";

@@ -3,9 +3,9 @@
 import { stripVTControlCharacters } from "node:util";
 import { UsageError } from "../../../core/errors.ts";
 import { LOOPBACK_HOST } from "../../../core/host-names.ts";
-import { SENDMAIL_REFUSAL } from "../../../core/own-servers/sendmail.ts";
 import { looksLikeError } from "../../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
+import { SENDMAIL_REFUSAL } from "../../../sandbox/sendmail.ts";
 import type { Tables } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";

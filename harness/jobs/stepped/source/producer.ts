@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../../core/errors.ts";
-import { listRedisDatabases } from "../../../core/own-servers/addresses.ts";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
+import { listRedisDatabases } from "../../../sandbox/servers/addresses.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { fillIds } from "../../../service/http.ts";

@@ -8,7 +8,7 @@ import net from "node:net";
 import { hostname } from "node:os";
 import { TLSSocket } from "node:tls";
 import { LOOPBACK_HOST } from "../../../core/host-names.ts";
-import { interceptConnect } from "../../../core/own-servers/intercept-connect.ts";
+import { interceptConnect } from "../../../core/intercept-connect.ts";
 import { tryOr } from "../../../core/try-or.ts";
 import { MAIL_PORTS, OWN_STORES, TLS_MAIL_PORTS, UNSEEN_STORES } from "../../providers/known-ports.ts";
 import type { DefaultRedirects, HostRedirect } from "./settings.ts";

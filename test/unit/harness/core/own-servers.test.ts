@@ -3,14 +3,14 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { findEnvFiles, registerEnvFileSecrets } from "../../../../harness/core/env-files.ts";
+import { redactSecrets } from "../../../../harness/core/secrets.ts";
+import { explainNamespaceFailure } from "../../../../harness/sandbox/namespaces.ts";
 import {
   assertAddressesRedirectable,
   findUserServerAddresses,
   redirectAddressesToTestServers,
-} from "../../../../harness/core/own-servers/own-servers.ts";
-import { explainNamespaceFailure } from "../../../../harness/core/own-servers/private-network.ts";
-import { warnOfUnisolatedPrograms } from "../../../../harness/core/own-servers/unguarded.ts";
-import { redactSecrets } from "../../../../harness/core/secrets.ts";
+} from "../../../../harness/sandbox/servers/own-servers.ts";
+import { warnOfUnisolatedPrograms } from "../../../../harness/sandbox/servers/unguarded.ts";
 
 // These tests only rewrite text, and open no connections.
 function projectWith(files, { folder = ".", ...more } = {}) {

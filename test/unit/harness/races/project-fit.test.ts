@@ -1,11 +1,11 @@
 import { beforeAll, expect, test } from "vitest";
-import { findServerAddressVariables } from "../../../../harness/core/own-servers/addresses.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { FailingUserTestFixer } from "../../../../harness/races/recorded/adaptations.ts";
 import { addPrefix, findPathPrefix } from "../../../../harness/races/recorded/path-prefix.ts";
 import { RouteNames } from "../../../../harness/races/recorded/route-names.ts";
 import { scanSourceForUrlPaths } from "../../../../harness/races/recorded/source-paths.ts";
 import { listUnlockedReadModifyWrites, sortByRaceLikelihood } from "../../../../harness/races/search/likely-races.ts";
+import { findServerAddressVariables } from "../../../../harness/sandbox/servers/addresses.ts";
 import { chooseRaceEntries } from "../../../../harness/simulation/explore/race-excerpt.ts";
 import { project } from "../../../support/simulations/project.ts";
 

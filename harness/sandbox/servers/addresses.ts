@@ -1,5 +1,5 @@
 // Recognises the addresses of PostgreSQL and Redis in variables, and rewrites them.
-import { normalizeHostPort } from "../host-names.ts";
+import { normalizeHostPort } from "../../core/host-names.ts";
 
 export type ServerKind = "postgres" | "redis";
 export type EnvVariables = Readonly<Record<string, string | undefined>>;

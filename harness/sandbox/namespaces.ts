@@ -1,7 +1,7 @@
 // A private network is a network namespace of Linux that has only its own loopback device. Nothing in it can reach an address outside.
 import { existsSync, readFileSync } from "node:fs";
-import { UnavailableError } from "../errors.ts";
-import { runCommand } from "../run-command.ts";
+import { UnavailableError } from "../core/errors.ts";
+import { runCommand } from "../core/run-command.ts";
 import { SENDMAIL_SCRIPT, USUAL_SENDMAIL_PATHS } from "./sendmail.ts";
 
 /** The loopback address of a private network's name server, and of the default stubs to which it resolves every name. */

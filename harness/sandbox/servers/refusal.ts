@@ -2,8 +2,8 @@ import { readFileSync, statSync } from "node:fs";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
-import { findEnvFiles } from "../env-files.ts";
-import { tryOr } from "../try-or.ts";
+import { findEnvFiles } from "../../core/env-files.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { SERVER_DISPLAY_NAMES, type UserServerAddress } from "./own-servers.ts";
 
 /** A guarded process's report of a blocked connection. `files` lists the user's modules that the process had loaded. */

@@ -2,13 +2,13 @@ import { randomUUID } from "node:crypto";
 import { appendFileSync, chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { list as redisCommands } from "@ioredis/commands";
-import { LOOPBACK_HOST } from "../host-names.ts";
-import { makeSupervisedTempFolder, type Supervisor } from "../supervisor/parent.ts";
+import { LOOPBACK_HOST } from "../../core/host-names.ts";
+import { interceptConnect } from "../../core/intercept-connect.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { isInPrivateNetwork } from "../namespaces.ts";
 import type { ServerKind } from "./addresses.ts";
-import { interceptConnect } from "./intercept-connect.ts";
 import { listAllowedEndpoints, type Project, type UserServerAddress, userServerAccessError } from "./own-servers.ts";
 import { type ConnectionGuardSettings, installConnectionGuard } from "./preload.ts";
-import { isInPrivateNetwork } from "./private-network.ts";
 import { blockedConnectionSchema, describeBlockedConnection, PRELOAD_FILE } from "./refusal.ts";
 
 /** Restricts the Redis and PostgreSQL connections of the user's Node processes to test servers and servers named in options. */

@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
+import type { ConnectDestination, interceptConnect } from "../../core/intercept-connect.ts";
 import type { ServerKind } from "./addresses.ts";
-import type { ConnectDestination, interceptConnect } from "./intercept-connect.ts";
 
 export interface ConnectionGuardSettings {
   /** The protocols (Redis, PostgreSQL) for which connections to anything but an allowed server are blocked. */

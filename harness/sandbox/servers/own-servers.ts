@@ -5,9 +5,10 @@
 // 3. For undetected addresses, `guard.ts` restricts Node's connections, and `private-network.ts` isolates any program.
 
 import { basename, join, relative, resolve } from "node:path";
-import { type EnvFile, findEnvFiles, includeNpmScripts, splitWords } from "../env-files.ts";
-import { UsageError } from "../errors.ts";
-import { normalizeHostPort } from "../host-names.ts";
+import { type EnvFile, findEnvFiles, includeNpmScripts, splitWords } from "../../core/env-files.ts";
+import { UsageError } from "../../core/errors.ts";
+import { normalizeHostPort } from "../../core/host-names.ts";
+import { isInPrivateNetwork } from "../namespaces.ts";
 import {
   type EnvVariables,
   findServerAddressVariables,
@@ -15,7 +16,6 @@ import {
   type ServerKind,
   type TestServerAddress,
 } from "./addresses.ts";
-import { isInPrivateNetwork } from "./private-network.ts";
 
 export interface UserServerAddress extends ServerAddressVariable {
   /** The `.env` file that contains the address. Undefined if it comes from the process environment. */

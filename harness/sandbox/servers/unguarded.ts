@@ -1,9 +1,9 @@
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { parse } from "shell-quote";
-import { includeNpmScripts } from "../env-files.ts";
+import { includeNpmScripts } from "../../core/env-files.ts";
+import { isInPrivateNetwork } from "../namespaces.ts";
 import type { Project } from "./own-servers.ts";
-import { isInPrivateNetwork } from "./private-network.ts";
 
 const RUNS_IN_NODE = /^(node|nodejs|npm|pnpm|yarn|tsx|ts-node)$|\.[cm]?[jt]s$/;
 const NEVER_CONNECTS =
