@@ -106,7 +106,7 @@ export interface FindingClass extends FindingText {
   hang?: true;
   /**
    * True: the finding shows a suspicious command, but no harm. In a lock of a new design, such a command may be
-   * correct. So a search goes on until it has seen harm. False: this class is an exception to `Check.suspicions`.
+   * correct. So a search goes on until it has seen harm.
    */
   suspicion?: boolean;
 }
@@ -123,14 +123,4 @@ export interface Check {
   check(run: CheckedRun): Finding[];
   /** Sentences that say what the check could not judge in this run, and why. If nothing else is found, the run is then unknown. */
   doubts?(run: CheckedRun): string[];
-  /** @deprecated It has no effect. */
-  timed?: true;
-  /** @deprecated It has no effect. */
-  suspicions?: true;
-  /** @deprecated It has no effect. */
-  followsFromHang?: true;
-  /** @deprecated It has no effect. */
-  gravest?: readonly string[];
-  /** @deprecated It has no effect. */
-  lesser?: readonly string[];
 }

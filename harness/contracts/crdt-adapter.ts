@@ -268,8 +268,6 @@ export interface ReplicaContext<Saved = unknown> {
   reaches(region: number): boolean;
   /** An object that all replicas of a schedule share. With it, a type can have a service outside the regions, such as a leader. */
   readonly sharedService: Map<string, unknown>;
-  /** @deprecated The former name of `sharedService`. */
-  readonly world?: Map<string, unknown>;
   /**
    * For types whose replicas read each other directly, without messages. Call it when this replica has read the whole state of the region with
    * this number, before it does the operation that uses this state.

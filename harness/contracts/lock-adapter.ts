@@ -47,8 +47,6 @@ export interface LockContext {
   monotonicMs?: () => number;
   /** Time limit for one Redis command, in ms. Absent: use the default of the client library. Many libraries then wait for ever. */
   commandTimeoutMs?: number | undefined;
-  /** @deprecated Never set. With `--rate max`, the worker batches the writes of every lock. */
-  batchCommands?: boolean | undefined;
   /** True with `--rate max --keys N`: `acquire` should wait for a held key, if the lock has a way to. After a refusal, the worker asks again. */
   mayWait?: boolean | undefined;
   /** The options of your lock, from the command line or the configuration. */

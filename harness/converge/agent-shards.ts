@@ -4,7 +4,6 @@ import { signatureSchema } from "../agents/messages.ts";
 import { statusSchema } from "../results/common-schema.ts";
 import { convergeCrdtSchema } from "../results/converge-schema.ts";
 import type { ConvergeRun } from "./crdt-run.ts";
-import { refuseOtherGenerator } from "./generator.ts";
 import { type CrdtRef, convergePlanSchema } from "./plan.ts";
 import { counterexampleText } from "./replay-file.ts";
 import type { ConvergeOptions } from "./run-converge.ts";
@@ -64,7 +63,6 @@ export function readConvergeOrder(data: unknown, { threads, run, find }: Machine
     campaign,
     shard,
     async run(signal, onProgress): Promise<Pick<ShardAnswer, "schema" | "run">> {
-      refuseOtherGenerator(plan.generator);
       const crdts = plan.crdts.map((crdt) => find(crdt, modules[crdt.argument ?? crdt.name]));
       const found = await run({
         crdts,

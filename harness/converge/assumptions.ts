@@ -19,13 +19,6 @@ const RULES: readonly AssumptionRule[] = [
       `${subject} threw while the clocks differed (${times} times). A call that succeeded once they agreed was taken for a drift guard, and not for a crash.`,
   },
   {
-    unit: "exceptions taken for a drift guard",
-    name: "drift guard",
-    override: "maxClockSkewMs",
-    describe: (subject, times) =>
-      `${subject} threw an error about time while the clocks differed (${times} times). This older generator takes that for a drift guard, and redelivers the message.`,
-  },
-  {
     unit: "changes taken for the work of a sync",
     name: "values from a sync",
     override: "syncChangesView",

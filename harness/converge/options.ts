@@ -14,7 +14,6 @@ import {
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
-import { GENERATOR } from "./generator.ts";
 import { findRegionNameError } from "./region-names.ts";
 
 /** The allowed ranges of the numeric options of `harness converge`. */
@@ -145,8 +144,8 @@ export const convergeOptions = {
   generator: option({
     group: campaign,
     type: integerParser(),
-    whenAbsent: String(GENERATOR),
-    summary: "Version of the schedule generator that the seed belongs to. Holdfast 0.2 used version 2",
+    whenAbsent: "the current one",
+    summary: "The schedule generator that a seed was recorded with. A seed repeats only with its own release",
   }),
   index: option({
     group: campaign,

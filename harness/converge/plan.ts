@@ -58,7 +58,7 @@ export const convergePlanSchema = z.object({
   /** The timeout for one step. A step that exceeds it counts as hung, and is reported as CRASH. */
   stepDeadlineMs: z.number().positive().optional(),
   seed: whole,
-  /** The version of the generator that derives schedules from the seed. Defaults to the current version. */
+  /** The version of the schedule generator that the seed was recorded with. Default: the current version. */
   generator: z.int().positive().optional(),
   /** How many threads run. 0: everything runs in the main thread, and steps have no deadline. Default: one for each core. */
   threads: within(convergeBounds.threads).optional(),

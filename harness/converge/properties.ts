@@ -107,7 +107,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     name: "calm run",
     claim: "replicas: calm run",
     oracles: ["CALM-RUN"],
-    isOffered: (world) => !isAdapter(world) && world.rules.hasSequentialBaseline,
+    isOffered: (world) => !isAdapter(world),
   },
   {
     name: NO_LOST_UPDATE,

@@ -16,7 +16,8 @@ describe.each(await unpackThoseWith(KNOWN_CAUSES))("known-findings files written
     ["replicas", 2],
   ])("still match the findings that the current version reports for the %s example", async (name, code) => {
     const folder = join(cwd, KNOWN_CAUSES, name);
-    const args = JSON.parse(readFileSync(join(folder, "arguments.json"), "utf8"));
+    const stored: string[] = JSON.parse(readFileSync(join(folder, "arguments.json"), "utf8"));
+    const args = stored.filter((word, at) => word !== "--generator" && stored[at - 1] !== "--generator");
     const { exitCode, stdout, stderr } = await command.run(
       ...args,
       "--json",

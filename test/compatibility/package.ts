@@ -1,10 +1,11 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
+import { type Page, readPage } from "../documentation/page.ts";
 
 /** The compatibility tests access a package only as its users do: through the entry points in its package.json. */
 
@@ -13,8 +14,11 @@ export const thisPackage = fileURLToPath(new URL("../..", import.meta.url));
 /** The folder that holds each release's stored files, in an archive named after the release's commit. */
 export const RELEASES = fileURLToPath(new URL("releases", import.meta.url));
 
-/** The file that lists every public name that any release has had. */
-export const SURFACE = join(RELEASES, "surface.txt");
+/** The release whose manual must keep working. */
+export const LATEST_RELEASE = "083a43b9c";
+
+/** The folder in a release archive that holds the README, the tutorial and the guides. */
+export const MANUAL = "manual";
 
 /** The folder in a release archive that holds a run folder for each counterexample of a simulation. */
 export const SIMULATED = "simulated";
@@ -76,7 +80,6 @@ export interface Ended {
 
 /** Starts a process that runs a package's CLI in the folder `cwd`. Calls to it must be sequential. */
 export function openCommand(root: string, cwd: string) {
-  // `harness compare --run` uses this path to recognise a build of any version.
   const entry = join(root, "dist/harness/cli/bin.js");
   const child = fork(fileURLToPath(new URL("command-loop.mjs", import.meta.url)), [entry], { cwd, execArgv: [] });
   const closed = once(child, "exit");
@@ -127,4 +130,13 @@ export async function unpackThoseWith(folder: string): Promise<{ release: string
   }
   if (projects.length === 0) throw new Error(`No release has stored ${folder}.`);
   return projects;
+}
+
+/** Reads the pages of the latest release's manual. */
+export async function readReleasedManual(): Promise<{ path: string; page: Page }[]> {
+  const project = await unpack(LATEST_RELEASE);
+  const paths = readdirSync(join(project, MANUAL), { recursive: true }).filter((path) => path.endsWith(".md"));
+  const pages = paths.map((path) => ({ path, page: readPage(readFileSync(join(project, MANUAL, path), "utf8")) }));
+  rmSync(project, { recursive: true });
+  return pages;
 }

@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, w
 import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
-import { commandOf, LOCK_BENCHMARKS, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
+import { commandOf, LOCK_BENCHMARKS, linkPackage, MANUAL, PAGES, thisPackage } from "./package.ts";
 import { recordCrashSteps, recordRedelivery, recordWorkerTest } from "./record-jobs.ts";
 import { recordKnownCauses } from "./record-known.ts";
 import { recordDevices, recordReplicas } from "./record-replicas.ts";
@@ -22,7 +22,7 @@ const sweep = ["lock", "--virtual", "--sweep", "workers=1,2", "--rate", "20/s", 
 const benchmarks = ["lock", "--workers", "2", "--duration", "4s", "--rounds", "1", "--seed", "7"];
 const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
-/** Maps each stored folder to the command that creates it. A release without that command has no such folder. */
+/** Maps each stored folder to the command that creates it. */
 const runs: Readonly<Record<string, readonly string[]>> = {
   lock: ["lock", ...shortLoad, ...slowJobs, "--faults", "redis-pause(at=300ms, for=200ms)"],
   "lock-virtual": ["lock", "--virtual", "--workers", "4", "--rate", "1200", "--rounds", "1", "--seed", "7"],
@@ -93,12 +93,7 @@ export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unkn
  * Records a small run of each command, plus the given parts, with a built release. Removes machine-specific names from the files, and packs
  * them into an archive.
  */
-export async function recordFiles(
-  root: string,
-  surface: readonly string[],
-  parts: readonly string[],
-  archive: string,
-): Promise<void> {
+export async function recordFiles(root: string, parts: readonly string[], archive: string): Promise<void> {
   const work = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-")));
   const harness = (args: readonly string[]) => execa("node", [commandOf(root), ...args], { cwd: work, reject: false });
   const store: Recorder["store"] = async (name, [command = "", ...rest]) => {
@@ -117,21 +112,19 @@ export async function recordFiles(
     for (const name of programs) cpSync(join(thisPackage, "test/fixtures/app", name), join(work, "apps", name));
     await harness(["init", "--dir", "init"]);
     for (const [name, record] of Object.entries(PARTS)) if (parts.includes(name)) await record(recorder);
-    if (surface.includes("flag lock --sweep")) await store("sweep", sweep);
-    for (const [name, args] of Object.entries(runs))
-      if (surface.includes(`command ${args[0]}`)) await store(name, args);
+    await store("sweep", sweep);
+    for (const [name, args] of Object.entries(runs)) await store(name, args);
     await harness(["export", "lock", "--format", "binary"]);
     for (const name of ["harness-results", "node_modules", "package.json"])
       rmSync(join(work, name), { recursive: true });
     anonymise(work, root);
     // An HTML report embeds its result in compressed form, so it must be generated after the result is anonymised.
-    for (const name of PAGES.filter(() => surface.includes("flag lock --sweep"))) {
+    for (const name of PAGES) {
       await harness(["report", name, "--reporter", "html"]);
       cpSync(join(work, name, "report.html"), join(work, "pages", name, "report.html"));
     }
-    cpSync(join(root, "dist/types"), join(work, "declarations/dist/types"), { recursive: true });
-    const { type, exports } = manifestOf(root);
-    writeFileSync(join(work, "declarations/package.json"), JSON.stringify({ type, exports }));
+    for (const path of ["README.md", "docs/tutorial.md", "docs/guides"])
+      cpSync(join(root, path), join(work, MANUAL, path), { recursive: true });
     await execa("tar", ["--numeric-owner", "-czf", archive, "."], { cwd: work });
   } finally {
     rmSync(work, { recursive: true, force: true });

@@ -6,9 +6,7 @@ import type { Recorder } from "./record-files.ts";
 const LOCK = ["--lock", "./accepted/fails-open.mjs", "--call", "withLock(name, ttlMs, work)"];
 const RUNS: Readonly<Record<string, readonly string[]>> = {
   lock: ["explore", ...LOCK, "--seed", "1", "--time", "1ms"],
-  replicas: "converge --crdt ./accepted/notes.mjs(bug=clears) --seed 7 --generator 8 --schedules 60 --threads 1".split(
-    " ",
-  ),
+  replicas: "converge --crdt ./accepted/notes.mjs(bug=clears) --seed 7 --schedules 60 --threads 1".split(" "),
 };
 
 /** Stores a failing run of a lock and of replicas, each with its arguments and the entries that `harness accept` wrote for it. */

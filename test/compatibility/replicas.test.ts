@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith } from "./package.ts";
@@ -26,14 +26,6 @@ describe.each(projects)("defineReplicas results stored by release $release", ({ 
     expect(failures).not.toEqual([]);
     for (const { file, oracle } of failures)
       expect((await replay(join(REPLICAS, name, file))).failed, file).toEqual({ [oracle]: 1 });
-  });
-
-  test.each(names)("the stored seed of the sync app %s still generates the same schedules", async (name) => {
-    const { events, failed } = storedOf(name);
-    // Stored plans use /project/ as a placeholder in the application's absolute path.
-    const plan = join(cwd, REPLICAS, name, "plan.json");
-    writeFileSync(plan, readFileSync(plan, "utf8").replaceAll("/project/", `${cwd}/`));
-    expect(await replay(join(REPLICAS, name))).toMatchObject({ events, failed });
   });
 
   test("the generated regression tests still fail with their original findings", async () => {

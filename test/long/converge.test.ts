@@ -91,11 +91,9 @@ test.each([
   },
 );
 
-test("generated schedules write to over 300 different rows, but to only two with the older generator version 3", async () => {
-  const reach = async (plan) =>
-    (await search("bounds", { kind: "map", keys: 1_000 }, { ops: 60, ...plan })).crdt.reached.rows;
-  expect(await reach({ schedules: 1_500 })).toBeGreaterThan(300);
-  expect(await reach({ schedules: 200, generator: 3 })).toBe(2);
+test("generated schedules write to over 300 different rows", async () => {
+  const { crdt } = await search("bounds", { kind: "map", keys: 1_000 }, { ops: 60, schedules: 1_500 });
+  expect(crdt.reached.rows).toBeGreaterThan(300);
 });
 
 test("the convergence search passes a server that paginates its sync responses", async () => {

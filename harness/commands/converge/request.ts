@@ -46,7 +46,6 @@ export async function makeConvergeRequest(
   const regionNames = typeof regions === "object" ? regions.names : undefined;
   const named = (ref: CrdtRef): CrdtRef => (regionNames ? { ...ref, regionNames } : ref);
   const seed = values.seed ?? randomInt(2 ** 32);
-  const generator = values.generator ?? GENERATOR;
   const plan: ConvergePlan = {
     schema: "harness.plan/1",
     kind: "converge",
@@ -60,7 +59,7 @@ export async function makeConvergeRequest(
     index,
     stepDeadlineMs: values.stepDeadline,
     seed,
-    generator,
+    generator: values.generator ?? GENERATOR,
     copies: values.copies || undefined,
     overlap: values.overlap || undefined,
     threads: values.threads ?? convergeDefaults.threads,
@@ -68,7 +67,7 @@ export async function makeConvergeRequest(
     zoo: values.zoo || undefined,
     journal: resolveOptionPath(values.journal, origins.journal, context),
   };
-  const request = await resolveCommandOptions("converge", convergeOptionTable, options, context, { seed, generator });
+  const request = await resolveCommandOptions("converge", convergeOptionTable, options, context, { seed });
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = resolveOptionPath(values.emitTest, origins.emitTest, context);
   checkTestFileCreatable(emitTest);
@@ -89,7 +88,7 @@ export async function makeConvergeRequest(
         texts: { ...options.texts, crdt: [crdt] },
         origins: { ...origins, crdt: CRDT_FLAG },
       };
-      return replayCommand("converge", convergeOptionTable, ofCrdt, { seed, ...schedule, generator });
+      return replayCommand("converge", convergeOptionTable, ofCrdt, { seed, ...schedule });
     },
     config: { ...request.config, threads: String(plan.threads) },
     agents: address && { address, shards, queue },

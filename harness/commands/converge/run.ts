@@ -3,7 +3,7 @@ import { type AnsweredShard, describeAnswered } from "../../agents/campaign.ts";
 import { type ShardAnswer, type ShardOrder, shardAnswerSchema } from "../../converge/agent-shards.ts";
 import { compareWithBaseline } from "../../converge/baseline.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
-import { GENERATOR } from "../../converge/generator.ts";
+import { GENERATOR, warnOfOtherGenerator } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { NOT_REPEATABLE, ORACLES } from "../../converge/oracles/registry.ts";
 import { applyPlanDefaults, type ConvergePlan, type CrdtRef } from "../../converge/plan.ts";
@@ -140,7 +140,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     status,
     statusReason,
     seed: plan.seed,
-    generator: plan.generator ?? GENERATOR,
+    generator: GENERATOR,
     config,
     replay,
     properties,
@@ -153,7 +153,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     threads,
     oracles: ORACLES.map(({ name }) => name),
     crdts: found.crdts.map((crdt) => withRerunCommands(withSourceExcerpts(crdt, io.cwd), request, run.folder, io)),
-    warnings,
+    warnings: [...warnOfOtherGenerator(plan.generator), ...warnings],
   };
 }
 

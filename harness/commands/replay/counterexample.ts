@@ -38,7 +38,6 @@ export function prepareCounterexampleReplay(
     schema: "harness.plan/1",
     kind: "converge",
     seed,
-    generator: generatorOf(stored),
     regions,
     index,
     crdts: [crdt],

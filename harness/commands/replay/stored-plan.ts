@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
-import { OLDEST_GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
+import { refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
@@ -125,8 +125,8 @@ export function readConvergePlan(path: string): ConvergePlan {
   const stored = expandSecretPlaceholders(readStoredPlan(path, "converge", parseConvergePlan));
   // Older plans omit the schedule generator's version, so read it from the result.json in the same folder.
   const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
-  const generator =
-    stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? OLDEST_GENERATOR;
-  refuseOtherGenerator(generator);
+  const generator = stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? 2;
+  // A search is worth running with other schedules, but a single schedule is not.
+  if (stored.index !== undefined) refuseOtherGenerator(generator);
   return { ...stored, generator, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
 }

@@ -98,7 +98,7 @@ export class DeviceSandbox implements Sandbox {
   }
 
   serve(request: HttpRequest): Promise<HttpResponse> {
-    return this.server.serve(request, this.uplink.rules.streamsResponses);
+    return this.server.serve(request);
   }
 
   receiveFrame(connection: Connection, frame: Frame): void {

@@ -86,7 +86,6 @@ const failFetch = ({ isBrowser }: HttpClient, reason: string): TypeError =>
 
 /** Adds the request headers that a browser or Node would set automatically, such as `Host`, `User-Agent` and `Origin`. */
 function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpRequest {
-  if (!client.uplink.rules.sendsBrowserHeaders) return request;
   const { host, origin } = new URL(request.url);
   const headers = new Map([
     ["host", host],
@@ -113,7 +112,7 @@ async function exchange(
   const { uplink, disk, isBrowser } = client;
   const usesCookies = isBrowser && credentials !== "omit";
   const request = withDefaultHeaders(client, usesCookies ? withCookies(client, bare) : bare);
-  const cache = isBrowser && uplink.rules.hasHttpCache ? disk.httpCache : undefined;
+  const cache = isBrowser && uplink.hasHttpCache ? disk.httpCache : undefined;
   const cached = cache?.find(request, cacheMode);
   if (cached) {
     uplink.noteCacheHit(request, cached);

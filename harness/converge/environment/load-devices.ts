@@ -7,7 +7,6 @@ import type { AppContext, ReplicasDefinition } from "../../contracts/replicas.ts
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
 import { IN_PACKAGE } from "../../simulation/scene/workspace-sources.ts";
-import { rulesOf } from "../generator.ts";
 import type { CrdtRef } from "../plan.ts";
 import { checkDefinition, checkSetup, createAdapterFromDefinition, definitionError } from "../replicas/definition.ts";
 import { NetworkError, type Uplink } from "../replicas/sandbox.ts";
@@ -100,7 +99,7 @@ export async function loadDevices(
 }
 
 const OFFLINE: Uplink = {
-  rules: rulesOf(),
+  hasHttpCache: true,
   noteCacheHit() {},
   request: () => Promise.reject(new NetworkError("the server has not started")),
   connect: () => ({ client: 1 }),

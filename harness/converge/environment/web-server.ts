@@ -51,15 +51,14 @@ export class WebServer {
     process.nextTick(() => server.emit("listening"));
   }
 
-  async serve(request: HttpRequest, mayStream: boolean): Promise<HttpResponse> {
+  async serve(request: HttpRequest): Promise<HttpResponse> {
     const { app } = this;
     const handler: unknown = Object(app).fetch ?? (Object(app).length < 2 ? app : undefined);
     const started = await (typeof handler === "function"
       ? callWebHandler(handler.bind(app), request)
       : callNodeServer(this.findNodeServer("request", request) ?? refuseRun(NO_HTTP_HANDLER), request));
     if (!started) return HANG_UP;
-    const isEventStream = findHeader(started, "content-type")?.startsWith("text/event-stream") === true;
-    return await collectResponse(started, mayStream || isEventStream);
+    return await collectResponse(started);
   }
 
   accept(socket: SocketEnd, request: HttpRequest): void {
@@ -84,10 +83,9 @@ interface StartedResponse extends Omit<HttpResponse, "body" | "rest"> {
 }
 
 /**
- * Collects the body of the server's response. With `mayStream`, it collects only the chunks that are written immediately, and returns
- * the rest as a stream.
+ * Collects the chunks of the server's response that are written immediately, and returns the rest as a stream.
  */
-function collectResponse({ content, ...head }: StartedResponse, mayStream: boolean): Promise<HttpResponse> {
+function collectResponse({ content, ...head }: StartedResponse): Promise<HttpResponse> {
   const { time } = runningReplica()!;
   const chunks: Uint8Array[] = [];
   const decode = DECODERS[findHeader(head, "content-encoding") ?? ""];
@@ -97,7 +95,7 @@ function collectResponse({ content, ...head }: StartedResponse, mayStream: boole
       content.pipeTo(rest);
       resolve({ ...head, body: Buffer.concat(chunks), rest });
     };
-    const event = mayStream && !decode ? time.afterMicrotasks(beginStream) : undefined;
+    const event = decode ? undefined : time.afterMicrotasks(beginStream);
     content.pipeTo({
       write: (chunk) => chunks.push(chunk),
       end(isComplete) {

@@ -25,7 +25,7 @@ function chooseUnit(ms: number): { name: string; unitMs: number } {
   return ms > 3 * HOUR_MS ? { name: "hour", unitMs: HOUR_MS } : { name: "minute", unitMs: MINUTE_MS };
 }
 
-export const roundAbsenceDown = (ms: number): number => ms - (ms % chooseUnit(ms).unitMs);
+const roundAbsenceDown = (ms: number): number => ms - (ms % chooseUnit(ms).unitMs);
 
 export function formatAbsence(ms: number): string {
   const { name, unitMs } = chooseUnit(ms);

@@ -2,7 +2,7 @@
 // like a laptop in a drawer.
 
 import { HEARTBEAT } from "../world/heartbeat.ts";
-import { DAY_MS, formatAbsence, HOUR_MS, roundAbsenceDown, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
+import { DAY_MS, formatAbsence, HOUR_MS, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import type { AbsenceStep } from "./steps.ts";
@@ -66,10 +66,9 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   return await execution.readViews();
 }
 
-function limitAbsence({ devices, world, clockSpanMs }: ScheduleExecution, wantedMs: number): number {
+function limitAbsence({ devices, clockSpanMs }: ScheduleExecution, wantedMs: number): number {
   const { maxOfflineMs = Number.POSITIVE_INFINITY } = devices.application.definition;
   const shareMs = USABLE_SHARE_OF_LIMIT * maxOfflineMs;
-  if (!world.rules.reachesMaxOffline) return roundAbsenceDown(Math.min(wantedMs, shareMs - clockSpanMs));
   return Math.floor(Math.min(wantedMs, Math.max(shareMs, maxOfflineMs - TIME_TO_CATCH_UP_MS) - clockSpanMs));
 }
 

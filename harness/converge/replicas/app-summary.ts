@@ -7,7 +7,7 @@ import type { ScheduleExecution } from "./execution.ts";
 import { warnOfMissingApi } from "./missing-apis.ts";
 import { BACKLOG_CHANGES } from "./steps.ts";
 
-export function summarizeAppForReport({ adapter, hasServer, capabilities, rules }: World) {
+export function summarizeAppForReport({ adapter, hasServer, capabilities }: World) {
   const { fifo, causal, survivesDuplicates } = capabilities;
   const { definition, actions, losesMessages, profile } = adapter.application!;
   const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
@@ -35,7 +35,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities, rules 
     regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => getReplicaId(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
-    testsBacklog: rules.hasBacklog && maxBacklog > 0,
+    testsBacklog: maxBacklog > 0,
     switchedOff: [],
     warnings: profile?.missingApis.map(warnOfMissingApi) ?? [],
   };
@@ -48,19 +48,12 @@ function explainNoRestarts({ definition }: Application): string {
     : "no action's effect was kept in storage; add restarts: true";
 }
 
-const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
+const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart", "absence"];
 
 /** Lists the actions, faults and races that did not occur in a schedule, and so cannot have caused its failure. */
-export function listUnusedActionsAndFaults({
-  used,
-  writers,
-  hasActedWhileBusy,
-  devices,
-  world,
-}: ScheduleExecution): string[] {
+export function listUnusedActionsAndFaults({ used, writers, hasActedWhileBusy, devices }: ScheduleExecution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
-    world.rules.hasAbsences && "absence",
     definition.environment && "offline",
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",

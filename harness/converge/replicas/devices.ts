@@ -65,15 +65,6 @@ export interface Refusal {
   error: unknown;
 }
 
-/**
- * Guesses from an error's text whether it deliberately rejects clock drift. Kept only to replay seeds and counterexamples of generator
- * versions up to 6.
- */
-function mentionsTime(error: unknown): boolean {
-  const { name, code, message = error } = Object(error);
-  return /drift|skew|clock|future|ahead|time|hlc/i.test(`${name} ${code} ${String(message)}`);
-}
-
 export class DeviceCluster implements DeviceObserver {
   readonly world: World;
   readonly application: Application;
@@ -117,7 +108,7 @@ export class DeviceCluster implements DeviceObserver {
     this.network = new Network(world);
     // Disable the HTTP cache in fault-free reference runs. They define the correct result, and their frozen clocks would never expire
     // a stale response.
-    this.web = new WebTraffic(this, role === "baseline" ? { ...world.rules, hasHttpCache: false } : world.rules);
+    this.web = new WebTraffic(this, role === "judged" && world.options.hasHttpCache !== false);
     this.latency = this.application.definition.environment && new Latency(world);
   }
 
@@ -417,7 +408,7 @@ export class DeviceCluster implements DeviceObserver {
     if (request) return { name: "api", role: "receive", run: () => request.settle?.(kind === "error", body) };
     const receive = (app: unknown) =>
       kind === "state" ? transfer!.merge(app, body) : definition.receive!(app, copyMessage(body), sender.id);
-    const isRetried = definition.network?.retriesRejected || !world.rules.hasDriftExperiment;
+    const isRetried = definition.network?.retriesRejected;
     const call: ApplicationCall = {
       name: kind === "state" ? "merge" : "receive",
       role: "receive",
@@ -453,12 +444,10 @@ export class DeviceCluster implements DeviceObserver {
    * browser, because in Node it would crash the process.
    */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
-    const { regions, latestMs, rules } = this.world;
+    const { regions, latestMs } = this.world;
     const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);
     if (doClocksAgree || call?.role === "member" || isProgrammingError(error)) return false;
-    return rules.hasDriftExperiment
-      ? call !== undefined || this.application.definition.environment === "browser"
-      : mentionsTime(error);
+    return call !== undefined || this.application.definition.environment === "browser";
   }
 
   /**
@@ -466,13 +455,9 @@ export class DeviceCluster implements DeviceObserver {
    * because the final exchange retries them anyway.
    */
   private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
-    const { coverage, rules } = this.world;
+    const { coverage } = this.world;
     this.driftRefusals++;
     coverage.countSituation(SITUATION.driftRefusal);
-    if (!rules.hasDriftExperiment) {
-      coverage.count("exceptions taken for a drift guard");
-      return;
-    }
     coverage.count("exceptions under clock skew");
     if (call?.repeat) this.refusals.push({ index, wallMs: process.wallMs(), call, error });
   }

@@ -89,7 +89,7 @@ export class ScheduleExecution {
     this.role = role;
     this.earliestMs = world.startMs;
     this.devices = new DeviceCluster(world, stepLog, role);
-    this.singleWriter = new SingleWriterCheck(world, !world.rules.hasSequentialBaseline);
+    this.singleWriter = new SingleWriterCheck(world);
     this.devices.onConnectionFault = () => this.history.noteLoss();
     if (role === "baseline") this.singleWriter.disable();
   }
@@ -150,7 +150,7 @@ export class ScheduleExecution {
   private isSettledNoOp({ step, hasStartedTimer }: ActionRecord): boolean {
     const { definition, transfer } = this.devices.application;
     const isImmediate = this.history.records.some((act) => act.step.name === step.name && hasChangedLocalView(act));
-    return this.world.rules.ignoresIdleTimers && isImmediate && !hasStartedTimer && !!(definition.sync ?? transfer);
+    return isImmediate && !hasStartedTimer && !!(definition.sync ?? transfer);
   }
 
   beginStep(step: RecordedStep): void {
@@ -229,7 +229,7 @@ export class ScheduleExecution {
       // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
       if (!device.process.hasRun || device.isBusy || this.skipsViews) continue;
       const read = () => this.readView(device);
-      const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0 && world.rules.readsViewBesideSync;
+      const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0;
       const outcome = mayFinishSync
         ? await devices.callBesideSync(device, "view", read)
         : { result: await devices.callAndWait(device, "view", read) };
@@ -311,9 +311,7 @@ export class ScheduleExecution {
     if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
     const device = this.find(step.region);
     const action = definition.actions[step.name]!;
-    const recordsItemNames =
-      devices.stepLog !== undefined ||
-      (world.rules.hasSequentialBaseline && this.role === "judged" && history.isSequential);
+    const recordsItemNames = devices.stepLog !== undefined || (this.role === "judged" && history.isSequential);
     const choices = new ArgumentPicker(step, action, recordsItemNames, original);
     devices.latency?.beforeCall(device.index);
     const act = history.begin(step, device, choices);

@@ -328,7 +328,7 @@ class FullSync {
 
   /** Fires the replicas' pending timers one by one. Messages are delivered after each timer, so that no request hits its timeout. */
   private async firePendingTimers(): Promise<void> {
-    const { time, onlineReplicas: replicas, world } = this.execution.devices;
+    const { time, onlineReplicas: replicas } = this.execution.devices;
     const { deadlineNs = Number.POSITIVE_INFINITY } = this;
     const mayWaitLong = this.mayWaitLong();
     const startNs = time.nowNs;
@@ -344,7 +344,7 @@ class FullSync {
       if (this.isDone() || fired >= timers || dueNs > Math.min(startNs + withinNs, deadlineNs)) break;
       this.execution.abortIfOverdue();
       const isDistant = dueNs > time.nowNs + TIMER_LIMITS_WHEN_CONVERGED.withinNs;
-      const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING && world.rules.hasAbsences;
+      const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING;
       // Fire the next timer without reading any view, because calling `view()` may start another timer.
       await (skips ? time.skipTo(dueNs) : time.advanceTo(time.nextTimerNs()));
       if (this.execution.devices.findDeliverable() === undefined) continue;
@@ -361,10 +361,10 @@ class FullSync {
    * cannot sync during that wait, so it must first complete two sync rounds without a change.
    */
   private mayWaitLong(): boolean {
-    const { world, devices, changes } = this.execution;
+    const { devices, changes } = this.execution;
     const { transfer, definition } = devices.application;
     if (this.deadlineNs !== undefined) return false;
-    if (!world.rules.hasAbsences || !(transfer || definition.sync)) return true;
+    if (!(transfer || definition.sync)) return true;
     return this.changesAtRoundStart.at(-2) === changes;
   }
 

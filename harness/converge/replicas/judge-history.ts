@@ -58,10 +58,10 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
  * Whether the last action's effect may legitimately be missing, because a fault hit it or a timer deferred it. Deferral is ruled out
  * if the action takes effect immediately in fault-free runs.
  */
-function mayLackLastAction({ history, world }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
+function mayLackLastAction({ history }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
   const { isIndeterminate, mayBeDeferred = false } = history.records.at(-1)!;
   const isImmediate = runs.map(({ turns }) => turns.at(-1)!.act).every((act) => act && hasChangedLocalView(act));
-  return isIndeterminate || (mayBeDeferred && !(isImmediate && world.rules.hasDeferralControl));
+  return isIndeterminate || (mayBeDeferred && !isImmediate);
 }
 
 /**

@@ -49,8 +49,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     };
     if (removeSameItems(outcomes)) return world.coverage.count("concurrent pairs");
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
-    if (world.rules.detectsLostFields)
-      lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
+    lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
     if (lostField !== undefined) lost = pair;
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));

@@ -2,7 +2,6 @@
 // second, and random steps rarely hit, say, the tenth request of a sync.
 
 import type { Random } from "../../core/random-stream.ts";
-import type { GeneratorRules } from "../generator.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
@@ -46,7 +45,7 @@ const MAX_PROBED_ACTIONS = 8;
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
-function listExperiments(application: Application, rules: GeneratorRules): Experiment[] {
+function listExperiments(application: Application): Experiment[] {
   const { actions, definition, profile } = application;
   const atEachMessage = (kind: Interruption): Experiment[] =>
     Array.from({ length: profile?.messagesPerSync ?? 0 }, (_, message) => ({ kind, message }));
@@ -75,12 +74,12 @@ function listExperiments(application: Application, rules: GeneratorRules): Exper
     ...(canGoOffline(application) ? atEachMessage("gateway error").filter((_, message) => message % 2 === 0) : []),
     ...withFirstAction("outage", canGoOffline(application) && (definition.maxOfflineMs ?? HOUR_MS) >= HOUR_MS),
     ...withFirstAction("edit after restart", !!definition.environment && canRestartReplicas(application)),
-    ...(rules.checksEditsDuringSync && definition.server ? actions.flatMap(beforeEachResponse) : []),
+    ...(definition.server ? actions.flatMap(beforeEachResponse) : []),
   ];
 }
 
-export function countOpeningSchedules(application: Application, rules: GeneratorRules): number {
-  const { length } = listExperiments(application, rules);
+export function countOpeningSchedules(application: Application): number {
+  const { length } = listExperiments(application);
   return Math.max(length, Math.min(MAX_OPENING_SCHEDULES, MAX_REPETITIONS * length));
 }
 
@@ -113,7 +112,7 @@ export class OpeningPlanner {
    * @param number selects the scenario, and its repetition
    */
   *plan(number: number): Generator<RecordedStep, void> {
-    const experiments = listExperiments(this.execution.devices.application, this.execution.world.rules);
+    const experiments = listExperiments(this.execution.devices.application);
     const experiment = experiments[number % experiments.length]!;
     const repetition = Math.floor(number / experiments.length);
     yield* this.createSharedData();
@@ -239,9 +238,7 @@ export class OpeningPlanner {
     const { subject, other, execution } = this;
     const { maxClockSkewMs = Number.POSITIVE_INFINITY } = execution.devices.application.definition;
     const lagMs = CLOCK_LAG_CHOICES_MS.at(-1 - (repetition % CLOCK_LAG_CHOICES_MS.length))!;
-    yield execution.world.rules.ignoresIdleTimers
-      ? this.actWithNewValue(other, action, repetition)
-      : this.act(other, action);
+    yield this.actWithNewValue(other, action, repetition);
     yield makeFullSyncStep(++this.lastId);
     yield { event: "clock", region: REGION_IDS[subject.index]!, ms: -Math.floor(Math.min(lagMs, maxClockSkewMs)) };
     yield {
@@ -322,7 +319,7 @@ export class OpeningPlanner {
     }
     // If no sync has started, an unrelated short timer may have ended the waits above. Wait until the device sends a message instead.
     const isSilent = syncsItself && this.execution.devices.findMessageOf(device) === undefined;
-    if (isSilent && world.rules.ignoresIdleTimers && device.findNextTimer())
+    if (isSilent && device.findNextTimer())
       yield {
         event: "wait",
         id: ++this.lastId,

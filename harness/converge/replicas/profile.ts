@@ -4,7 +4,6 @@ import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
 import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
-import { profileGeneratorOf } from "../generator.ts";
 import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
 import { same } from "../values.ts";
 import { locateError } from "../world/exception.ts";
@@ -37,9 +36,8 @@ const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
 export async function profileApplication(
   adapter: PreparedAdapter,
   heartbeat: Int32Array | undefined,
-  generator?: number,
 ): Promise<ObservedAppBehavior> {
-  const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat, generator: profileGeneratorOf(generator) });
+  const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat });
   const begin = () =>
     world.begin({ pool: world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS }, 0, false);
   const play = async (work: (execution: ScheduleExecution) => Promise<void>) => {
@@ -57,7 +55,7 @@ export async function profileApplication(
   // The first run may load modules from disk, so only the second run is checked for real I/O.
   const missingApis = await ruleOutMissingApis(adapter.application, async () => {
     await play(runEveryAction);
-    return world.failure !== undefined && world.rules.rulesOutMissingApis;
+    return world.failure !== undefined;
   });
   let real: { what: string; place: string | undefined } | undefined;
   const hook = createHook({

@@ -2,7 +2,6 @@
 // globals and storage.
 
 import type { FileSpace } from "../../simulation/virtual/files.ts";
-import type { GeneratorRules } from "../generator.ts";
 import type { BodyStream } from "./body-stream.ts";
 
 export interface HttpMessage {
@@ -47,7 +46,8 @@ export interface Connection {
 
 /** A sandbox's access to the simulated network. */
 export interface Uplink {
-  readonly rules: Pick<GeneratorRules, "sendsBrowserHeaders" | "hasHttpCache" | "streamsResponses">;
+  /** False in a control run, in which a browser sends every request to the server. */
+  readonly hasHttpCache: boolean;
   /** Rejects with `NetworkError` if the request or its response is lost. */
   request(request: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse>;
   noteCacheHit(request: HttpRequest, response: HttpResponse): void;

@@ -1,6 +1,5 @@
 // The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
 import { Random } from "../../core/random-stream.ts";
-import { baselineGeneratorOf } from "../generator.ts";
 import { World } from "../world/world.ts";
 import { passTime } from "./absence.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
@@ -130,10 +129,8 @@ export function beginControlRun(original: ScheduleExecution, rerun: number, star
 
 function getBaselineWorld(world: World): World {
   const { adapter, regions, heartbeat } = world;
-  const generator = baselineGeneratorOf(world.options.generator);
   const baseline =
-    baselineSimulationCache.get(world) ??
-    new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat, generator });
+    baselineSimulationCache.get(world) ?? new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat });
   baselineSimulationCache.set(world, baseline);
   return baseline;
 }
@@ -151,8 +148,7 @@ async function runSequentially(
   };
   // Sync first if the original schedule did, because an application may reject actions until its first sync.
   const { profile, transfer } = devices.application;
-  const hadSynced =
-    (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer && execution.world.rules.repeatsFirstSync;
+  const hadSynced = (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer;
   if (profile?.initialData || hadSynced) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
   for (const [turn, { step, choices, device }] of records.entries()) {

@@ -20,8 +20,6 @@ interface Revert {
 
 export class SingleWriterCheck {
   private readonly world: World;
-  /** If true, any change that a sync makes to the writing replica's view is a failure. Replays from generator versions up to 4 need this stricter rule. */
-  private readonly forbidsAnyChange: boolean;
   private writer: Device | undefined;
   private expected: unknown;
   /** Earlier views of the one replica that writes, to detect a sync that reverts to one of them. */
@@ -51,9 +49,8 @@ export class SingleWriterCheck {
    */
   private state: "acting" | "steady" | "restarted" | "off";
 
-  constructor(world: World, forbidsAnyChange: boolean) {
+  constructor(world: World) {
     this.world = world;
-    this.forbidsAnyChange = forbidsAnyChange;
     this.state = world.adapter.application!.definition.syncChangesView ? "off" : "steady";
   }
 
@@ -90,7 +87,7 @@ export class SingleWriterCheck {
     const initialData = this.world.adapter.application!.profile?.initialData;
     const lacksSeed = this.writer === undefined && initialData !== undefined && !same(device.view, initialData.view);
     // With two actions pending, the server may process their requests in either order, so the correct view is unknown.
-    const isConcurrent = !this.forbidsAnyChange && device.hasPendingCall("action") && device.requests.length > 0;
+    const isConcurrent = device.hasPendingCall("action") && device.requests.length > 0;
     if (this.writer === undefined) this.firstWallMs = act.wallMs;
     this.writer ??= device;
     this.last = act;
@@ -164,13 +161,13 @@ export class SingleWriterCheck {
 
   private mayHaveExpired({ process }: Device): boolean {
     const { hasExpiringData } = this.world.adapter.application!.profile ?? {};
-    return !this.forbidsAnyChange && hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_DATA_TTL_MS;
+    return hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_DATA_TTL_MS;
   }
 
   /** Whether the last action's result may legitimately change in a later sync, because the server has yet to apply it, or has rejected it. */
   private mayShowLater(): boolean {
     const act = this.last!;
-    if (this.forbidsAnyChange || act.outcome === "open") return false;
+    if (act.outcome === "open") return false;
     if (act.outcome === "rejected") return true;
     if (!hasChangedLocalView(act)) return !this.localActions.has(act.step.name);
     if (!act.isAnswered) this.localActions.add(act.step.name);
@@ -182,8 +179,7 @@ export class SingleWriterCheck {
     if (this.intermediate === undefined) return;
     const { view: intermediate, fresh } = this.intermediate;
     this.intermediate = undefined;
-    const read = this.forbidsAnyChange ? listKeysAndPrimitives : listGeneratedStrings;
-    const [before, after] = [read(intermediate), read(device.view)];
+    const [before, after] = [listGeneratedStrings(intermediate), listGeneratedStrings(device.view)];
     if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.noteRevert(device, intermediate);
   }
 
@@ -191,7 +187,7 @@ export class SingleWriterCheck {
     const { view } = device;
     const { expected, replaced } = this;
     if (replaced && same(view, replaced.view)) this.noteRevert(device, view, expected, "in between, ");
-    else if (this.forbidsAnyChange || this.revertsWrite(view)) this.noteRevert(device, expected);
+    else if (this.revertsWrite(view)) this.noteRevert(device, expected);
     else {
       this.replaced ??= { view: expected };
       this.earlier.push(expected);

@@ -126,7 +126,6 @@ export class StepGenerator {
 
   constructor(execution: ScheduleExecution, schedule: Int32Array) {
     const { devices, history } = execution;
-    const { hasSequentialBaseline } = devices.world.rules;
     const events = eventCount(schedule);
     const { actions, profile } = devices.application;
     const random = new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!);
@@ -143,23 +142,20 @@ export class StepGenerator {
     this.prefersHotItems = random.below(2) === 0 && !isLong;
     this.events = random.below(3) === 0 && !isLong ? 4 + random.below(events) : events;
     this.history = history;
-    this.leavesTimersPending =
-      devices.world.rules.leavesTimersPending && !isLong && schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
+    this.leavesTimersPending = !isLong && schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
     const openingNumber = readOpeningNumber(schedule);
     if (openingNumber !== undefined) {
       const planner = new OpeningPlanner(execution, random);
       this.opening = openingNumber === BACKLOG_OPENING ? planner.planBacklog() : planner.plan(openingNumber);
       return;
     }
-    if (devices.world.rules.hasAbsences && !isLong) this.planFirstSteps();
+    if (!isLong) this.planFirstSteps();
     if (this.plannedSteps.length > 0) return;
-    // Choose the kind of schedule with a separate random generator. Drawing from the main one would change the schedules that users'
-    // older seeds produce.
     const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
-    if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
+    if (!isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
     if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "sequential";
-    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(MESSAGE_RACE_ONE_IN[this.shape]) === 0)
+    if (!isLong && profile?.isAsync && ofShape.below(MESSAGE_RACE_ONE_IN[this.shape]) === 0)
       this.race = new MessageRaceGenerator(devices, ofShape);
     if (this.shape === "free") return;
     this.maxActions = this.draw(ACTION_COUNT_CHOICES[this.shape]);

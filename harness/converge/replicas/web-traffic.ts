@@ -39,17 +39,17 @@ export class WebTraffic {
   hasAcceptedUpload = false;
   private readonly cluster: Cluster;
   private readonly connections = new Set<Connection>();
-  private readonly rules: Uplink["rules"];
+  private readonly hasHttpCache: boolean;
 
-  constructor(cluster: Cluster, rules: Uplink["rules"]) {
-    this.rules = rules;
+  constructor(cluster: Cluster, hasHttpCache: boolean) {
+    this.hasHttpCache = hasHttpCache;
     this.cluster = cluster;
   }
 
   createUplink(device: Device): Uplink {
     const { cluster, connections } = this;
     return {
-      rules: this.rules,
+      hasHttpCache: this.hasHttpCache,
       noteCacheHit: (request, response) => this.noteCacheHit(device, request, response),
       request: (request, signal) => this.request(device, request, signal),
       connect: () => {

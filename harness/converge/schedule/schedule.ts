@@ -1,9 +1,8 @@
 // Defines the compact integer encoding of a schedule (one test case of operations, messages and faults), and generates schedules from
 // a seed and an index. Most events are random. Some schedules also get a scripted pattern that chance rarely produces, such as a very
-// late duplicate. Stored seeds depend on the exact order of random draws, so any change needs a rule in ../generator.ts.
+// late duplicate.
 
 import { Random } from "../../core/random-stream.ts";
-import { type GeneratorRules, rulesOf } from "../generator.ts";
 import { FEW_KEYS } from "./key-pool.ts";
 
 /**
@@ -111,8 +110,6 @@ export const WRONG_DATE_STEPS_MS: readonly number[] = [
 
 export interface GeneratorOptions {
   seed: number;
-  /** The version of the schedule generator, for reproducing older seeds. Default: `GENERATOR`. */
-  version?: number | undefined;
   minEvents: number;
   maxEvents: number;
   /** The number of key subsets that a schedule can choose from (see key-pool.ts). */
@@ -165,11 +162,9 @@ export class Generator {
   private readonly tables: readonly Uint8Array[];
   private readonly buffer: Int32Array;
   private readonly options: GeneratorOptions;
-  private readonly rules: GeneratorRules;
 
   constructor(options: GeneratorOptions) {
     this.options = options;
-    this.rules = rulesOf(options.version);
     this.usual = weightTable(options.kinds, () => 1);
     this.busy = weightTable(options.kinds, (kind) => (kind === "operation" ? 6 : 1));
     this.steady = weightTable(options.kinds, (kind) => (kind === "operation" ? 12 : REQUIRED_KINDS.has(kind) ? 1 : 0));
@@ -184,14 +179,12 @@ export class Generator {
     const schedule = this.generateNarrow(index);
     const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
     const { openingSchedules } = this.options;
-    const isBacklog = index === BACKLOG_INDEX && openingSchedules !== undefined && this.rules.hasBacklog;
+    const isBacklog = index === BACKLOG_INDEX && openingSchedules !== undefined;
     if (isBacklog || (openingNumber < (openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0)) {
       schedule[HEAD.deep] = ~(isBacklog ? BACKLOG_OPENING : openingNumber);
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
-    // Call `widenSome` last, so that its random draws do not shift the others. Schedules that it leaves unchanged must stay identical
-    // to those of generator version 3, for stored seeds to reproduce.
-    return this.rules.hasWideSchedules ? this.widenSome(schedule, index) : schedule;
+    return this.widenSome(schedule, index);
   }
 
   /**
@@ -257,9 +250,7 @@ export class Generator {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
     if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
-    // Decide on repeated operations last, so that these random draws do not shift the others. The rest of the schedule must stay
-    // identical to that of generator version 2, for stored seeds to reproduce.
-    if (this.rules.repeatsOperations && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
+    if (random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
   }
 

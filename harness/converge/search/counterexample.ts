@@ -290,8 +290,7 @@ export const replayRecording = (
   options: ReplayOptions = {},
 ): Awaitable<Counterexample> => runTask(replay(adapter, recording, options));
 
-/** Options for a replay. `generator` is the version that recorded the steps, because an application's checks differ between versions. */
-type ReplayOptions = Pick<WorldOptions, "heartbeat" | "generator">;
+type ReplayOptions = Pick<WorldOptions, "heartbeat">;
 
 function* replay(adapter: PreparedAdapter, recording: Recording, options: ReplayOptions): Task<Counterexample> {
   refuseUndeclared(adapter, recording);
@@ -310,7 +309,7 @@ export const failingOracle = async (
 function runnerOf(
   adapter: PreparedAdapter,
   { regions, all, encodings, steps, writesLate, sendsInParts, overlaps, undefinedFields }: Recording,
-  { heartbeat, generator }: ReplayOptions,
+  { heartbeat }: ReplayOptions,
 ): Runner {
   const maxEvents = Math.max(1, steps.length);
   return new Runner(adapter, {
@@ -319,7 +318,6 @@ function runnerOf(
     allOracles: all,
     encodings,
     heartbeat,
-    generator,
     traits: { writesLate, sendsInParts, overlaps, undefinedFields },
   });
 }

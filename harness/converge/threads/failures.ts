@@ -271,7 +271,7 @@ export function describeFailures(
     files[file] = {
       crdt: crdtOf(ref),
       seed,
-      generator: plan.generator ?? GENERATOR,
+      generator: GENERATOR,
       index,
       oracle: rest.oracle,
       expected: rest.expected,
@@ -324,7 +324,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
  * @param index the schedule to rerun, or undefined for all
  */
 export function formatRerunOfPlan(ref: CrdtRef, plan: PlanWithDefaults, index: number | undefined): string {
-  const { seed, regions, ops, oracles, stepDeadlineMs, copies, overlap, zoo, generator = GENERATOR } = plan;
+  const { seed, regions, ops, oracles, stepDeadlineMs, copies, overlap, zoo } = plan;
   return formatRerunCommand("converge", {
     crdt: ref.argument ?? ref.name,
     crdtArgs: Object.keys(ref.options ?? {}).length > 0 ? JSON.stringify(ref.options) : undefined,
@@ -338,7 +338,6 @@ export function formatRerunOfPlan(ref: CrdtRef, plan: PlanWithDefaults, index: n
     overlap,
     oracles: oracles === "all" ? oracles : undefined,
     stepDeadline: stepDeadlineMs === convergeDefaults.stepDeadlineMs ? undefined : `${stepDeadlineMs}ms`,
-    generator,
   });
 }
 

@@ -18,7 +18,6 @@ import {
   probeWarnings,
 } from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
-import { rulesOf } from "../generator.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
 import { summarizeAppForReport } from "../replicas/app-summary.ts";
@@ -121,7 +120,7 @@ export class ReplicaWorker {
           `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove the option.`,
         );
       this.adapter = loaded as PreparedAdapter;
-      loaded.application.profile = await profileApplication(this.adapter, this.heartbeat, plan.generator);
+      loaded.application.profile = await profileApplication(this.adapter, this.heartbeat);
     } else this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
@@ -186,8 +185,8 @@ export class ReplicaWorker {
 
   /** Shrinks and describes a failure. If it is not reproducible, the result's `oracle` differs from the failure's. */
   shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Awaitable<Counterexample> {
-    const { index, generator } = this.plan!;
-    if (this.adapter!.application && index === undefined && rulesOf(generator).limitsShrinking)
+    const { index } = this.plan!;
+    if (this.adapter!.application && index === undefined)
       this.shrinkBudgetEndsMs ??= nowWithoutCpuWaitMs() + APPLICATION_SHRINK_BUDGET_MS;
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
@@ -239,7 +238,7 @@ export class ReplicaWorker {
   }
 
   replayRecording(recording: Recording): Awaitable<Counterexample> {
-    return replayRecording(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
+    return replayRecording(this.adapter!, recording, { heartbeat: this.heartbeat });
   }
 
   /**
@@ -247,11 +246,10 @@ export class ReplicaWorker {
    * @throws UsageError if the failure may be caused by a browser API that the simulation lacks
    */
   async failingOracle(recording: Recording): Promise<string> {
-    const { generator } = this.plan!;
     let oracle = "";
     await ruleOutMissingApis(this.adapter!.application, async () => {
-      oracle = await failingOracle(this.adapter!, recording, { heartbeat: this.heartbeat, generator });
-      return oracle !== "" && rulesOf(generator).rulesOutMissingApis;
+      oracle = await failingOracle(this.adapter!, recording, { heartbeat: this.heartbeat });
+      return oracle !== "";
     });
     return oracle;
   }
@@ -368,7 +366,7 @@ type OnSchedule = (index: number, schedule: Int32Array) => void;
 const SLOW_SCHEDULE_MS = 0.5;
 
 /** The plan options that determine which schedules are generated, and which checks run. */
-type SchedulePlan = Pick<PlanWithDefaults, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies" | "generator">;
+type SchedulePlan = Pick<PlanWithDefaults, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies">;
 
 /** Generates and runs batches of random schedules in the current thread. */
 export class ChunkRunner {
@@ -390,7 +388,7 @@ export class ChunkRunner {
   /** @param heartbeat shared memory in which progress is published for the parent thread's watchdog */
   constructor(
     adapter: PreparedAdapter,
-    { seed, regions, ops, oracles, mode, copies, generator }: SchedulePlan,
+    { seed, regions, ops, oracles, mode, copies }: SchedulePlan,
     heartbeat?: Int32Array,
     traits?: Traits,
   ) {
@@ -404,7 +402,6 @@ export class ChunkRunner {
       heartbeat,
       traits,
       coverage: new Coverage(),
-      generator,
     });
     const kinds = adapter.application ? listEventKinds(adapter.application) : possibleKinds(this.runner.world, copies);
     const { times, ...often } = LONG_SCHEDULES[adapter.style];
@@ -416,16 +413,12 @@ export class ChunkRunner {
     };
     this.generator = new Generator({
       seed,
-      version: generator,
       minEvents,
       maxEvents,
       pools: POOL_COUNT,
       declaredKeys: countDeclaredKeys(adapter),
       kinds,
-      openingSchedules:
-        adapter.application && this.runner.world.rules.hasOpening
-          ? countOpeningSchedules(adapter.application, this.runner.world.rules)
-          : undefined,
+      openingSchedules: adapter.application && countOpeningSchedules(adapter.application),
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
       writesLate: this.runner.world.capabilities.writesLate,

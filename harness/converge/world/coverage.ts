@@ -63,8 +63,7 @@ export type EvidenceCounter =
   | "final syncs"
   | "clean restarts"
   | "reloads"
-  | "exceptions under clock skew"
-  | "exceptions taken for a drift guard";
+  | "exceptions under clock skew";
 
 /** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */
 export class Coverage {

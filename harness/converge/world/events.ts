@@ -190,7 +190,7 @@ function choosePast(world: World, a: number): boolean {
   const { mail, action } = world;
   if (mail.pastCount === 0) return false;
   action.message = mail.past[world.choose(a, mail.pastCount)]!;
-  return !world.capabilities.fifo || !world.rules.keepsLateMessagesInOrder || keepsOrder(world, action.message);
+  return !world.capabilities.fifo || keepsOrder(world, action.message);
 }
 
 /**

@@ -85,10 +85,6 @@ class Context implements ReplicaContext {
     return this.environment.reaches(this.index, region);
   }
 
-  get world(): Map<string, unknown> {
-    return this.sharedService;
-  }
-
   get sharedService(): Map<string, unknown> {
     return this.environment.sharedService;
   }

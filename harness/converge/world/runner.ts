@@ -69,7 +69,7 @@ export class Runner {
   }
 
   withoutHttpCache(): Runner {
-    return new Runner(this.world.adapter, { ...this.options, rules: { hasHttpCache: false } });
+    return new Runner(this.world.adapter, { ...this.options, hasHttpCache: false });
   }
 
   withAdapter(adapter: PreparedAdapter): Runner {
@@ -129,12 +129,13 @@ export class Runner {
     world.begin(this.setup, 0, false);
     const scene = await runAppSchedule(world, source, hooks, endMs);
     this.lastExecution = scene;
-    if (world.rules.hasSequentialBaseline && scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
-    if (world.rules.checksEditsDuringSync && scene.isIdle && !world.failure) await checkEditDuringSync(scene);
+    if (scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
+    if (scene.isIdle && !world.failure) await checkEditDuringSync(scene);
     if (scene.isIdle && !scene.deadline?.wasMissed) scene.singleWriter.failIfTemporarilyReverted();
-    if (world.failure && world.rules.hasOpening) world.failure.performedSteps = scene.trail.length;
-    if (world.failure) world.failure.lacks = listUnusedActionsAndFaults(scene);
-    else if (scene.deadline?.wasMissed) return undefined;
+    if (world.failure) {
+      world.failure.performedSteps = scene.trail.length;
+      world.failure.lacks = listUnusedActionsAndFaults(scene);
+    } else if (scene.deadline?.wasMissed) return undefined;
     coverage.schedules++;
     coverage.count("operations", scene.actions);
     coverage.count("changed values", world.hasChanged ? scene.changes : 0);

@@ -2,7 +2,6 @@ import type { AsyncReplica, Awaitable, Loss, OracleFacts, ReplicaContext } from 
 import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import type { Random } from "../../core/random-stream.ts";
-import { type GeneratorRules, rulesOf } from "../generator.ts";
 import { type KeyPool, makePool, type OperationTemplate, POOL_COUNT } from "../schedule/key-pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise, resume } from "../task.ts";
@@ -20,8 +19,8 @@ export interface WorldOptions {
   regions: number;
   /** The number of events in the longest schedule, used to preallocate arrays. */
   maxEvents: number;
-  /** Overrides some of the generator's rules, for a control run. */
-  rules?: Partial<GeneratorRules>;
+  /** False for a control run that tests whether a browser's HTTP cache causes a failure. */
+  hasHttpCache?: boolean;
   /** With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search small. */
   arguments?: "any" | "unit";
   /** The names of the message encodings to use, in order. Default: all of the adapter's encodings. */
@@ -31,8 +30,6 @@ export interface WorldOptions {
   /** Shared memory in which progress is published, so that the parent thread can detect a hang (see HEARTBEAT). */
   heartbeat?: Int32Array | undefined;
   traits?: Traits | undefined;
-  /** The schedule generator version whose rules apply, for replaying older seeds. Default: `GENERATOR`. */
-  generator?: number | undefined;
 }
 
 /**
@@ -70,7 +67,6 @@ export class World implements ScheduleEnvironment {
   // Configuration and statistics that persist across schedules.
   readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
-  readonly rules: GeneratorRules;
   readonly capabilities: Capabilities;
   /** Region 0 is a server, and the others are its clients. */
   readonly hasServer: boolean;
@@ -123,7 +119,6 @@ export class World implements ScheduleEnvironment {
   constructor(adapter: PreparedAdapter, options: WorldOptions) {
     this.adapter = adapter;
     this.options = options;
-    this.rules = { ...rulesOf(options.generator), ...options.rules };
     this.hasServer = adapter.server === true;
     this.coverage = options.coverage ?? new Coverage();
     this.heartbeat = options.heartbeat ?? new Int32Array(HEARTBEAT.length);

@@ -37,22 +37,6 @@ test("the documentation has no broken links", () => {
   expect(broken).toEqual([]);
 });
 
-test.for([
-  "docs/configuration.md",
-  "docs/docker.md",
-  "docs/guides/lock-in-another-language.md",
-  "docs/guides/replicas.md",
-  "docs/guides/your-lock.md",
-  "docs/reference/lock-adapters.md",
-  "docs/reference/many-machines.md",
-  "docs/reference/verdicts.md",
-  "docs/verdicts.md",
-  "docs/writing-a-lock.md",
-  "docs/your-lock.md",
-])("%s exists, because a released version prints this link", (path) => {
-  expect(existsSync(path)).toBe(true);
-});
-
 test("every page that the source mentions exists", () => {
   const links = globSync("{harness,reports,workloads}/**/*.ts").flatMap(
     (path) => readFileSync(path, "utf8").match(/(?<!\/)docs\/[\w/-]+\.md(#[\w-]+)?/g) ?? [],

@@ -41,7 +41,7 @@ test("an upload that overwrites another device's upload is reported with If-Matc
 
 test("a WebSocket frame in flight when its device goes offline is diagnosed as a failed upload that was never retried", async () => {
   const crdts = [{ name: "list", path: resolve("examples/sync-websocket/replicas.js"), options: {} }];
-  const found = await search("", {}, { crdts, generator: 8, index: 197, ops: 60 });
+  const found = await search("", {}, { crdts, index: 197, ops: 60 });
   expect(found.causes[0].steps.map(({ kind }) => kind).join()).toContain("absence,lose");
   expect(describeCauses(found)).toEqual([expect.stringMatching(/upload had failed .* never sent again/)]);
 });

@@ -33,10 +33,6 @@ test("a write that loses to a causally earlier write fails, and replays until th
   expect((await runReplay(refOf("apps/shop"), stored)).oracle).toBe("");
 });
 
-test("a sync that alters the only writer's data fails the SYNC-CHANGED check when the older version 4 of the schedule generator is used", async () => {
-  expect((await search("apps/home", {}, { generator: 4 })).causes[0].oracle).toBe("SYNC-CHANGED");
-});
-
 test.each([
   [
     { design: "stock" },

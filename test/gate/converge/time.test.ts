@@ -56,10 +56,3 @@ test("an exception whose message mentions clock drift is still a crash if clock 
   const { crdt } = await search("apps/guarded", { text: "clock drift", needsOrder: true }, PLAN);
   expect(Object.keys(crdt.failed)).toEqual(["CRASH"]);
 });
-
-test("with the older schedule generator version 6, a sync app that throws on clock drift still passes, and no device goes offline for long", async () => {
-  const { status, crdt } = await search("apps/guarded", { text: "clock drift" }, { ...PLAN, generator: 6 });
-  expect(status).toBe("passed");
-  expect(crdt.evidence).toHaveProperty("exceptions taken for a drift guard");
-  expect(crdt.evidence).not.toHaveProperty("absences");
-});

@@ -59,7 +59,6 @@ test("the rerun commands that harness converge prints reproduce the run's plan a
     oracles: ["all", "tiers"],
     copies: [true, false],
     overlap: [true, false],
-    generator: ["5", "6"],
     stepDeadline: ["1s"],
     schedules: ["50"],
     time: ["3s"],

@@ -37,7 +37,7 @@ describe("a convergence search", () => {
     const failure = crdts[0]!.failures.find(({ oracle }) => oracle === "HLC-REGRESSED")!;
     expect(failure.eventsAfter).toBe(2);
     expect(failure.replay).toBe(
-      `npx harness converge --crdt ./mistaken-document.ts --crdt-args '{"mistake":"clock-not-saved"}' --seed 7 --index ${failure.index} --ops 20 --generator 9`,
+      `npx harness converge --crdt ./mistaken-document.ts --crdt-args '{"mistake":"clock-not-saved"}' --seed 7 --index ${failure.index} --ops 20`,
     );
     expect(Object.keys(files)).toContain(failure.file);
     const told = crdts[0]!.failures.map(({ oracle, steps }) => `${oracle} ${steps.map(({ text }) => text).join()}`);

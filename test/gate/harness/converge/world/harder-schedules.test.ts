@@ -98,16 +98,12 @@ test("overlapping calls expose a CRDT whose receive() awaits between its read an
   expect((await replayRecording(waiting(false), failure.recording)).oracle).toBe("");
 });
 
-test("version 3 of the schedule generator often produces identical concurrent operations, and version 2 rarely does", () => {
+test("schedules often have identical concurrent operations", () => {
   // Changes whose amount is a multiple of 3 use it as their id, so identical concurrent changes collide.
   const byAmount = logCounter({
     nameOf: ({ id, count, amount }) => (amount % 3 === 0 && amount !== 0 ? `${amount}` : `${id}:${count}`),
   });
-  const failing = (generator) => {
-    const chunks = new ChunkRunner(byAmount, applyPlanDefaults({ crdts: [], seed: 1, ops: 12, generator }));
-    const { counts } = chunks.run({ first: 2_000, stride: 1, count: 200 }).found;
-    return Object.values(counts).reduce((sum, count) => sum + count, 0);
-  };
-  expect(failing(2)).toBeLessThan(3);
-  expect(failing(3)).toBeGreaterThan(10);
+  const chunks = new ChunkRunner(byAmount, applyPlanDefaults({ crdts: [], seed: 1, ops: 12 }));
+  const { counts } = chunks.run({ first: 2_000, stride: 1, count: 200 }).found;
+  expect(Object.values(counts).reduce((sum, count) => sum + count, 0)).toBeGreaterThan(10);
 });
