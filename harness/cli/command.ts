@@ -35,7 +35,10 @@ export interface Command<Table extends OptionTable = OptionTable> {
   /** True: a signal is the normal way to end the command. */
   untilSignal?: boolean;
   /** The values that a run would use, for `--print-config`, if some defaults depend on other options. */
-  complete?(options: ResolvedOptions<Table>): ResolvedOptions<Table>;
+  complete?(
+    options: ResolvedOptions<Table>,
+    context: { cwd: string; file: CommandInput<Table>["file"] },
+  ): ResolvedOptions<Table>;
   /** Runs the command, and returns the exit code. */
   run(input: CommandInput<Table>, io: CommandIo): Promise<number> | number;
 }

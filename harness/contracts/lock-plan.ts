@@ -9,6 +9,7 @@ const options = z.record(z.string(), primitive);
 /** Distribution of job times, in ms. */
 const jobTime = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("constant"), ms: z.number().nonnegative() }),
+  z.object({ kind: z.literal("uniform"), minMs: z.number().nonnegative(), maxMs: z.number().positive() }),
   /** A lognormal distribution with this median and 99th percentile. No value is greater than `maxMs`. */
   z.object({
     kind: z.literal("lognormal"),

@@ -55,6 +55,9 @@ export interface FaultProfile {
 /** The faults of a profile repeat about this often. */
 export const CYCLE_MS = 5_000;
 
+/** How long a worker is paused. That is longer than the default visibility timeout, so its jobs are redelivered. */
+export const WORKER_PAUSE_MS = 2_400;
+
 const defaultProfile: FaultProfile = {
   name: "default",
   storedName: "article",
@@ -74,7 +77,7 @@ const defaultProfile: FaultProfile = {
     return [
       sizedFaults.jitter.write(jitter),
       `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${scale < 1 ? rounded(pause * scale) : formatDurationMs(pause)})`,
-      `worker-stop(at=${stopAt}, every=${every}, for=${rounded((2_400 - catchUpMs) * scale)}, target=worker:any)`,
+      `worker-stop(at=${stopAt}, every=${every}, for=${rounded((WORKER_PAUSE_MS - catchUpMs) * scale)}, target=worker:any)`,
       sizedFaults.clockOffset.write(clockOffset),
     ].join(", ");
   },
@@ -89,6 +92,23 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
   defaultProfile,
   { ...defaultProfile, name: "article", summary: "An older name for the default profile" },
+  {
+    name: "crashes",
+    summary: "The default faults, each time followed by a worker's crash, up to six times per round",
+    minRoundMs: CYCLE_MS,
+    sizes: SIZE_NAMES,
+    text(roundMs, { jitter, pause, clockOffset }) {
+      const { cycleMs, every } = cycles(roundMs, Math.max(CYCLE_MS + extraPauseMs(pause), Math.floor(roundMs / 6)));
+      const stopAtMs = cycleMs - WORKER_PAUSE_MS - 300;
+      return [
+        sizedFaults.jitter.write(jitter),
+        `redis-pause(at=${rounded(stopAtMs - pause - 100)}, every=${every}, for=${formatDurationMs(pause)})`,
+        `worker-stop(at=${rounded(stopAtMs)}, every=${every}, for=${rounded(WORKER_PAUSE_MS)}, target=worker:any)`,
+        `worker-kill(at=${rounded(cycleMs - 200)}, every=${every}, target=worker:any)`,
+        sizedFaults.clockOffset.write(clockOffset),
+      ].join(", ");
+    },
+  },
   {
     name: "incident",
     summary: "Redis stalls once for 2 s",

@@ -24,9 +24,10 @@ import { invalidOptionsError } from "../core/errors.ts";
 import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
+import { isSweptUnderFaults } from "../results/lock-schema.ts";
 import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
-import { MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
+import { MAX_CONCURRENCY, MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
 
 const load = "Load";
 const lock = "Lock";
@@ -135,18 +136,18 @@ export const lockOptions = {
   sweep: option({
     group: load,
     type: sweepOptionType,
-    examples: ["rate", "workers=1,2,4,8", "keys=1,8,64"],
+    examples: ["ttl", "rate", "workers=1,2,4,8", "pause=0,2s,10s"],
     summary:
-      "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
+      "Repeat the run for each value of a numeric option. Without values, find the shortest safe TTL, or the highest sustained rate",
   }),
   job: option({ group: load, type: stringParser("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
     group: load,
     type: jobTime,
     default: "lognormal(p50=650ms, p99=4s, max=3s)",
-    examples: ["constant(3s)", "recorded(job-times.txt)"],
+    examples: ["3s", "5s-40s", "recorded(job-times.txt)"],
     summary:
-      "How long jobs take. p50 and p99 shape the distribution, and longer times are then capped at max, which may be below p99",
+      "How long jobs take: a duration, a range or a distribution. A lognormal one is capped at max, which may be below its p99",
   }),
 
   lock: listOption({
@@ -241,7 +242,7 @@ export const lockOptions = {
   }),
   concurrency: option({
     group: queue,
-    type: integerParser({ max: 10_000 }),
+    type: integerParser({ max: MAX_CONCURRENCY }),
     default: "16",
     summary: "How many jobs a worker does at the same time. With --rate max --keys N, the default is 1",
   }),
@@ -405,15 +406,28 @@ const HOLDS_A_ROUND = 10;
 /** Options without a meaning where servers, network and workers are simulated. */
 export const realRunOnlyOptions = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
 
+/** Names a sweep that runs without faults, as in `--sweep workers`. Undefined for any other run. */
+const nameLoadSweep = (sweep: LockOptionValues["sweep"]): string | undefined =>
+  sweep && !isSweptUnderFaults(sweep.of) ? `--sweep ${flagName(sweep.of)}` : undefined;
+
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [
+  ({ sweep, rate }) =>
+    sweep && isSweptUnderFaults(sweep.of) && rate === "max"
+      ? `--sweep ${flagName(sweep.of)} needs jobs and faults: remove --rate max.`
+      : undefined,
   ({ sweep, faults, preset, trace }) => {
     const hasFaults = faults.length > 0 && faults.join() !== "none";
     const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
-    return sweep && other && `--sweep measures only performance, without faults or command tracing: remove ${other}.`;
+    const measuring = nameLoadSweep(sweep);
+    return (
+      measuring &&
+      other &&
+      `${measuring} measures only performance, without faults or command tracing: remove ${other}.`
+    );
   },
   (values) => {
-    const other = values.sweep ? "--sweep" : values.rate === "max" ? "--rate max" : undefined;
+    const other = nameLoadSweep(values.sweep) ?? (values.rate === "max" ? "--rate max" : undefined);
     const size = SIZE_NAMES.find((name) => values[name] !== undefined);
     return (
       other &&
@@ -542,19 +556,27 @@ const rules: readonly Rule[] = [
 type Defaults = Partial<Record<keyof LockOptionValues, string>>;
 
 /**
- * The option defaults for `--sweep`, in command-line syntax. Short jobs at equal intervals leave the lock as the only source of
- * variation.
+ * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs at equal intervals leave the lock
+ * as the only source of variation.
  */
-export function chooseSweepDefaults({ sweep, virtual }: LockOptionValues): Defaults {
-  if (!sweep) return {};
+export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues, origins: Origins): Defaults {
+  if (sweep?.of === "ttl") {
+    const canSimulate = !realRunOnlyOptions.some((key) => isSetByUser(origins[key]));
+    // A queue on a server of its own is replaced by a model, which is much faster to simulate.
+    const ofQueue = queue === "streams" ? { queueOn: "own" } : {};
+    return { ...ofQueue, faults: "crashes", rounds: "1", virtual: String(canSimulate) };
+  }
+  if (!sweep || isSweptUnderFaults(sweep.of)) return {};
   const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };
+  if (sweep.of === "hold" || sweep.of === "retryAfter") return { ...always, rate: "max", duration: "6s", keys: "1" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
   // A rate sweep uses fewer rounds on real processes, because starting the workers takes about as long as a round.
   return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
 }
 
 /** Extends the default duration for a long Redis pause, so that the other faults still fit in each round. */
-export function choosePauseDefaults({ pause, rounds }: LockOptionValues): Defaults {
+export function choosePauseDefaults(values: LockOptionValues): Defaults {
+  const { pause, rounds } = optionsForSweepStep(values, values.sweep?.values?.at(-1));
   const extraMs = extraPauseMs(pause);
   return extraMs === 0 ? {} : { duration: `${DEFAULT_DURATION_MS + rounds * extraMs}ms` };
 }
@@ -574,15 +596,18 @@ export function optionsForSweepStep<Values extends LockOptionValues>(
 ): Values {
   if (values.sweep === undefined || value === undefined) return values;
   const { of } = values.sweep;
+  if (of === "jobTime") return { ...values, jobTime: { kind: "constant", ms: value } };
   return { ...values, [of]: of === "rate" ? { perMinute: 60 * value } : value };
 }
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
 export function rejectConflictingOptions(values: LockOptionValues, origins: Origins): void {
-  const given = (key: keyof LockOptionValues) => isSetByUser(origins[key]);
   const { of, values: swept } = values.sweep ?? {};
+  const given = (key: keyof LockOptionValues) => key === of || isSetByUser(origins[key]);
   if (of && swept && origins[of]?.kind === "flag")
-    throw invalidOptionsError(`--sweep ${of}=... gives the values of --${of}: remove --${of}.`);
+    throw invalidOptionsError(
+      `--sweep ${flagName(of)} gives the values of --${flagName(of)}: remove --${flagName(of)}.`,
+    );
   for (const value of swept ?? [undefined]) {
     for (const rule of rules) {
       const problem = rule(optionsForSweepStep(values, value), given);

@@ -6,6 +6,7 @@ import type {
   ArmFigures,
   HotKeyFigures,
   JobCounts,
+  LeaseFigures,
   LockContentionMetrics,
   MachineUsage,
   RedisUsage,
@@ -52,6 +53,7 @@ export function mergeRoundMetrics(rounds: readonly ArmFigures[]): ArmFigures {
     ...sumFields(rounds, "refusedDeliveries", "crashes"),
     cyclesPerSecond: mean(cycles),
     ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
+    leases: addLeases(rounds.flatMap(({ leases }) => leases ?? [])),
     hotKeys: hotKeys && addHotKeys(hotKeys),
     machine: machines && addMachineUsages(machines),
   };
@@ -80,6 +82,14 @@ function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
     fairness: mean(rounds.flatMap(({ fairness }) => fairness ?? [])),
     longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
     ...sumFields(rounds, "retries"),
+  };
+}
+
+function addLeases(rounds: readonly LeaseFigures[]): LeaseFigures | undefined {
+  if (rounds.length === 0) return undefined;
+  return {
+    longestUnrenewedMs: Math.max(...rounds.map(({ longestUnrenewedMs }) => longestUnrenewedMs)),
+    crashWait: mergeLatencies(rounds.map(({ crashWait }) => crashWait)),
   };
 }
 

@@ -84,6 +84,14 @@ const contentionSchema = z.object({
   longestOrphanMs: z.number().nullable(),
 });
 
+/** The figures on which the choice of a TTL rests. */
+const leaseFiguresSchema = z.object({
+  /** The longest time for which a holder went without acquiring, renewing or releasing its lock. The TTL must cover it. */
+  longestUnrenewedMs: z.number(),
+  /** The times from a holder's crash until the next grant of its lock. */
+  crashWait: latencySchema,
+});
+
 /** The growth in waiting jobs over half of the load period, and the number of arrivals in that time. */
 const backlogSchema = z.object({ grewBy: z.int(), arrived: z.int() });
 
@@ -169,6 +177,8 @@ const armFiguresSchema = z.object({
   cyclesPerSecond: z.number().nullable(),
   /** Lock contention metrics. Absent for a no-lock baseline, with `--rate max`, and in older results. */
   contention: contentionSchema.optional(),
+  /** Absent with `--rate max`, and if no job finished. */
+  leases: leaseFiguresSchema.optional(),
   /** Metrics for workers that compete for a few keys. Present only with `--rate max --keys N`. */
   hotKeys: hotKeyFiguresSchema.optional(),
   machine: machineUsageSchema.optional(),
@@ -228,11 +238,21 @@ const armSchema = armFiguresSchema.extend({
   acquires: acquirePointsSchema.optional(),
 });
 
-export const SWEPT_OPTIONS = ["rate", "workers", "keys"] as const;
+/** The options whose sweep measures performance, without faults. */
+const LOAD_OPTIONS = ["rate", "workers", "concurrency", "keys", "hold", "retryAfter"] as const;
 
-/** The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second. */
+/** The options that `--sweep` can vary. Those that do not set the load are swept under faults. */
+export const SWEPT_OPTIONS = [
+  ...LOAD_OPTIONS,
+  ...(["ttl", "renewEvery", "commandTimeout", "jobTime", "visibility", "claimInterval"] as const),
+  ...(["jitter", "pause", "clockOffset"] as const),
+] as const;
+
+export const isSweptUnderFaults = (of: SweptOption): boolean => !LOAD_OPTIONS.some((option) => option === of);
+
+/** The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second, and a time in ms. */
 const sweepPointSchema = armFiguresSchema.extend({
-  ...armSchema.pick({ name: true, lock: true, role: true, rounds: true }).shape,
+  ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
   value: z.number(),
   roundMs: z.number(),
 });
@@ -245,12 +265,22 @@ const kneeSchema = z.object({
   failedPerSecond: z.number().nullable(),
 });
 
+const chosenTtlSchema = z.object({
+  arm: z.string(),
+  /** The shortest safe TTL among those that were tried. null if none was safe, or the lock sets its own. */
+  ttlMs: z.number().nullable(),
+  /** How many jobs from other seeds then ran with that TTL, or else with the longest one. Only they decide the verdict. */
+  confirmedJobs: z.int(),
+});
+
 export const sweepSchema = z.object({
   of: z.enum(SWEPT_OPTIONS),
   /** The sweep's points, sorted by the swept value. */
   points: z.array(sweepPointSchema),
   /** The job rate at which each lock or baseline saturates. Present only for a rate sweep. */
   knees: z.array(kneeSchema).optional(),
+  /** The TTL that each lock needs. Present only for `--sweep ttl` without values. */
+  ttls: z.array(chosenTtlSchema).optional(),
   /** The value of the swept option whose plan, history and detailed results are stored. Other values keep only their metrics. */
   stored: z.number().optional(),
 });
@@ -301,7 +331,7 @@ const boundsSchema = z.object({
 const adviceSchema = z.object({
   /** The p99.9 lock hold time, from grant to release, including any pauses. */
   jobTimeP999Ms: z.number().nullable(),
-  /** The suggested TTL: 1.5 times the p99.9 hold time. */
+  /** The suggested TTL: 1.5 times the longest time for which a holder went without a renewal, rounded up. */
   suggestedTtlMs: z.number().nullable(),
   lockWorthIt: z.object({
     /** The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap. */
@@ -613,6 +643,8 @@ export type RedisUsage = z.infer<typeof redisUsageSchema>;
 export type JobCounts = z.infer<typeof jobCountsSchema>;
 export type LockContentionMetrics = z.infer<typeof contentionSchema>;
 export type HotKeyFigures = z.infer<typeof hotKeyFiguresSchema>;
+export type LeaseFigures = z.infer<typeof leaseFiguresSchema>;
+export type ChosenTtl = z.infer<typeof chosenTtlSchema>;
 export type MachineUsage = z.infer<typeof machineUsageSchema>;
 export type SweptOption = (typeof SWEPT_OPTIONS)[number];
 export type ParameterSweep = z.infer<typeof sweepSchema>;

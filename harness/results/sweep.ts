@@ -1,6 +1,10 @@
 import { groupBy } from "../core/collections.ts";
+import { flagName } from "../core/config/option.ts";
 import { hasGrowingBacklog, mergeRoundMetrics } from "./add-figures.ts";
 import type { ArmFigures, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
+
+/** The flag of a swept option, such as `--clock-offset`. */
+export const flagOfSweep = (of: ParameterSweep["of"]): string => `--${flagName(of)}`;
 
 /** Merges sweep measurements that have the same lock and swept value, and sorts them by that value. */
 export function mergeSweepPoints(points: readonly SweepPoint[]): SweepPoint[] {

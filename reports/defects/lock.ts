@@ -5,6 +5,7 @@ import { type FailureCause, findingTag, nameRootCause, type ShownFinding } from 
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { IdentifiedFinding } from "../../harness/results/tested.ts";
+import { formatAdvisedTtl } from "../../harness/results/ttl.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import { clipFaultsToEvidence, faultsDuringFinding } from "../evidence/lanes.ts";
 import { rootCauseOfSchedule } from "../evidence/schedule-cause.ts";
@@ -131,6 +132,6 @@ function adviseOnTtl({ notes, fix }: Defect, { findings }: FailureCause, result:
   const hasExpired = findings.some((finding) => findingTag(finding) === "exclusion: expired hold");
   if (!hasExpired || ttlMs === undefined || ttlMs >= (jobTimeP999Ms ?? 0)) return {};
   const times = `The lease was ${formatDuration(ttlMs)}, and jobs held the lock for up to ${formatDuration(jobTimeP999Ms)}.`;
-  const ttl = suggestedTtlMs ? ` For this run's jobs, use --ttl ${Math.ceil(suggestedTtlMs / 100) / 10}s or more.` : "";
+  const ttl = suggestedTtlMs ? ` For this run's jobs, use --ttl ${formatAdvisedTtl(suggestedTtlMs)} or more.` : "";
   return { notes: [...notes, times], fix: fix && fix + ttl };
 }

@@ -44,6 +44,7 @@ const PROFILE_WORDS = new Map<string | null, string>([
   [null, "custom"],
   ["none", "no"],
   ["article", "default"],
+  ["crashes", "crashes and the default"],
 ]);
 
 function describeParts(parts: LockResult["parts"]): string {

@@ -1,6 +1,11 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
-import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
+import {
+  isSweptUnderFaults,
+  type LockResult,
+  type ParameterSweep,
+  type SweepPoint,
+} from "../../harness/results/lock-schema.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable } from "../document.ts";
 import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
@@ -13,11 +18,14 @@ import {
   describeSweep,
   findBottleneckAtSaturation,
   formatHighestSustainedRate,
+  formatSweepStep,
   formatSweptValue,
   listSweepSeries,
+  nameSweptOption,
 } from "../summary/sweep.ts";
 import { describeBenchmarkConditions, describeRetries, isClosedLoop } from "./closed-loop.ts";
 import { buildLockReport } from "./lock.ts";
+import { summariseSweepUnderFaults } from "./sweep-under-faults.ts";
 
 /** The report of `harness lock --sweep`. Its findings are shown as those of any run. */
 export function buildSweepReport(result: LockResult, sweep: ParameterSweep): ReportDocument {
@@ -26,19 +34,23 @@ export function buildSweepReport(result: LockResult, sweep: ParameterSweep): Rep
   const stored =
     sweep.stored === undefined
       ? ""
-      : ` The stored plan and history cover only the step with ${formatSweptValue(sweep.of, sweep.stored)}.`;
+      : ` The stored plan and history cover only the step with ${formatSweepStep(sweep.of, sweep.stored)}.`;
   const retries = plan.hotKeys ? describeRetries(sweep.points, plan.hotKeys.retryAfterMs) : [];
   return {
     ...usual,
     kind: "sweep",
-    setting: `${escapeAndTruncate(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatRunDuration(durationMs)}.${stored}`,
+    setting: `${escapeAndTruncate(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatRunDuration(durationMs)}.${status === "passed" ? "" : stored}`,
     charts: undefined,
-    figures: kneeTable(sweep),
-    figureNotes: [
-      ...(isClosedLoop(result) && !plan.hotKeys ? describeBenchmarkConditions(result) : retries),
-      ...describeRedelivery(result, sweep),
-      ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep)),
-    ],
+    ...(isSweptUnderFaults(sweep.of)
+      ? summariseSweepUnderFaults(result, sweep)
+      : {
+          figures: kneeTable(sweep),
+          figureNotes: [
+            ...(isClosedLoop(result) && !plan.hotKeys ? describeBenchmarkConditions(result) : retries),
+            ...describeRedelivery(result, sweep),
+            ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep)),
+          ],
+        }),
     evidence: status === "failed" ? usual.evidence : [],
     sections: [
       ...usual.sections.filter(({ id }) => id === "findings"),
@@ -62,7 +74,10 @@ export function sweepChartSection(of: ParameterSweep["of"], arms: readonly Omit<
     ...arm,
     series: arm.points[0]?.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : "s-control",
   }));
-  const figures = chooseLoadMetrics(lines.flatMap(({ points }) => points));
+  const figures = chooseLoadMetrics(
+    lines.flatMap(({ points }) => points),
+    isSweptUnderFaults(of),
+  );
   const charts = () =>
     figures.map((shown, index) => ({
       title: loadMetricLabel(shown),
@@ -70,13 +85,15 @@ export function sweepChartSection(of: ParameterSweep["of"], arms: readonly Omit<
     }));
   return {
     id: "sweep",
-    title: `Against the ${of}`,
+    title: `Against ${nameSweptOption(of)}`,
     blocks: figures.length === 0 ? [] : [{ picture: () => renderTabGroup("sweep-of", charts()) }],
   };
 }
 
 function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): ReportTable {
-  const figures = chooseLoadMetrics(points).filter((figure) => isMetricApplicable(figure, points[0]!));
+  const figures = chooseLoadMetrics(points, isSweptUnderFaults(of)).filter((figure) =>
+    isMetricApplicable(figure, points[0]!),
+  );
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
   const backlog = (point: SweepPoint) =>
     hasGrowingBacklog(point) ? ({ text: "not sustained", tone: "strong" } as const) : "sustained";

@@ -1,5 +1,6 @@
 import { averagePerJob, commandsPerJob } from "../../harness/results/add-figures.ts";
 import type { ArmFigures, ArmResult, Latency } from "../../harness/results/lock-schema.ts";
+import { countPreventableDuplicates } from "../../harness/results/ttl.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { formatMs, formatNumber, formatPercent, MISSING_VALUE_DASH } from "../format.ts";
 
@@ -155,14 +156,39 @@ export const fixedRateJobMetrics = {
   commands: { ...commands("job"), needsLock: true },
 } as const satisfies Record<string, LoadMetric>;
 
+/** The metrics of a sweep under faults. */
+export const faultMetrics = {
+  duplicates: {
+    metric: "duplicates",
+    name: ["Duplicate", "jobs"],
+    unit: "share",
+    better: "lower",
+    read: (figures) => averagePerJob(countPreventableDuplicates(figures), figures),
+  },
+  crashWait: percentiles("crashWait", "Wait after a crash", ({ leases }) => leases?.crashWait).max,
+  lost: { metric: "lost", name: ["Lost", "jobs"], unit: "count", better: "lower", read: ({ jobs }) => jobs.lost },
+  unrenewed: {
+    metric: "unrenewed",
+    name: ["Longest time", "without renewal"],
+    unit: "ms",
+    better: "lower",
+    needsLock: true,
+    read: ({ leases }) => leases?.longestUnrenewedMs,
+  },
+  responseP50: response.p50,
+  grantMax: { ...grant.max, needsLock: true },
+} as const satisfies Record<string, LoadMetric>;
+
 /** Selects the metrics for this kind of load (hot keys, `--rate max` or a fixed rate), omitting those that were never measured. */
-export function chooseLoadMetrics(arms: readonly ArmFigures[]): LoadMetric[] {
+export function chooseLoadMetrics(arms: readonly ArmFigures[], hasFaults = false): LoadMetric[] {
   const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
   const all = arms.some(({ hotKeys }) => hotKeys)
     ? hotKeyMetrics
     : isClosedLoop
       ? acquireReleaseMetrics
-      : fixedRateJobMetrics;
+      : hasFaults
+        ? faultMetrics
+        : fixedRateJobMetrics;
   return Object.values<LoadMetric>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
 }
 

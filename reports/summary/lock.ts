@@ -7,6 +7,7 @@ import type {
   TrialResult,
 } from "../../harness/results/lock-schema.ts";
 import { formatSkippedTests } from "../../harness/results/lock-tests.ts";
+import { formatAdvisedTtl } from "../../harness/results/ttl.ts";
 import { isMissingSituation } from "../../harness/verdict/needs.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import {
@@ -230,7 +231,7 @@ export function describeLockAdvice(result: LockResult): { topic: string; text: s
   if (advice.suggestedTtlMs !== null && !advice.notes.some(({ topic }) => topic === "ttl")) {
     sentences.push({
       topic: "TTL",
-      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)}${faults.length > 0 ? ", including delays from faults" : ""}. For such jobs, use a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 times as long), or renew the lock.`,
+      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)}${faults.length > 0 ? ", including delays from faults" : ""}. For such jobs, use a TTL of at least ${formatAdvisedTtl(advice.suggestedTtlMs)}. \`--sweep ttl\` shows what each TTL costs after a crash.`,
     });
   }
   const worth = describeWorth(result);

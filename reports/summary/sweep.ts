@@ -1,18 +1,43 @@
-import type {
-  LockResult,
-  ParameterSweep,
-  SaturationPoint,
-  SweepPoint,
-  SweptOption,
+import { formatDurationMs } from "../../harness/core/config/units.ts";
+import {
+  type ChosenTtl,
+  isSweptUnderFaults,
+  type LockResult,
+  type ParameterSweep,
+  type SaturationPoint,
+  type SweepPoint,
+  type SweptOption,
 } from "../../harness/results/lock-schema.ts";
-import { groupSweepPointsByLock } from "../../harness/results/sweep.ts";
-import { formatNumber, joinWithAnd, plural } from "../format.ts";
+import { flagOfSweep, groupSweepPointsByLock } from "../../harness/results/sweep.ts";
+import { formatDuration, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { type Bottleneck, findBottleneck } from "./bottleneck.ts";
 
-/** Formats a swept value with its unit: `1,000/s`, `4 workers`, `1 key`. */
-export function formatSweptValue(of: SweptOption, value: number): string {
-  if (of === "rate") return `${formatNumber(value, 2)}/s`;
-  return plural(value, of === "keys" ? "key" : "worker");
+/** The swept options whose values are not times: how a value is written, and what the axis is called. */
+const COUNTED: Partial<Record<SweptOption, { format(value: number): string; axis: string }>> = {
+  rate: { format: (value) => `${formatNumber(value, 2)}/s`, axis: "jobs offered a second" },
+  workers: { format: (value) => plural(value, "worker"), axis: "workers" },
+  concurrency: { format: (value) => `concurrency ${formatNumber(value)}`, axis: "concurrency" },
+  keys: { format: (value) => plural(value, "key"), axis: "keys" },
+};
+
+/** Formats a swept value with its unit: `1,000/s`, `4 workers`, `15s`. */
+export const formatSweptValue = (of: SweptOption, value: number): string =>
+  COUNTED[of]?.format(value) ?? formatDurationMs(value);
+
+/** Formats a swept value for an axis that `nameSweptOption` labels. */
+export const formatSweptTick = (of: SweptOption, value: number): string =>
+  COUNTED[of] ? formatNumber(value, 2) : formatDurationMs(value);
+
+export const nameSweptOption = (of: SweptOption): string => COUNTED[of]?.axis ?? flagOfSweep(of);
+
+/** Names one step of a sweep, so that it can stand alone: `4 workers`, `--ttl 15s`. */
+export const formatSweepStep = (of: SweptOption, value: number): string =>
+  `${COUNTED[of] ? "" : `${flagOfSweep(of)} `}${formatSweptValue(of, value)}`;
+
+/** The note below the plan that `--dry-run` prints for a sweep. */
+export function describeSweepPlan({ of, values }: { of: SweptOption; values: readonly number[] | undefined }): string {
+  const others = values?.slice(1).map((value) => formatSweptValue(of, value));
+  return `This is the first step of the sweep.${others ? ` It continues with ${joinWithAnd(others)}.` : ""}`;
 }
 
 /** Describes the highest sustained rate. */
@@ -31,10 +56,14 @@ export const listSweepSeries = ({ points }: ParameterSweep): SweepPoint[][] =>
 export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint) => string): string {
   const arms = listSweepSeries(sweep).map(([first]) => first!);
   const locks = arms.filter(({ role }) => role === "lock");
+  if (sweep.ttls) return recommendTtls(sweep, sweep.ttls, nameArm);
   if (sweep.knees === undefined) {
-    const values = sweep.points.map(({ value }) => value);
-    const range = `${formatNumber(Math.min(...values))} to ${formatSweptValue(sweep.of, Math.max(...values))}`;
-    return `The performance of ${locks.length > 3 ? plural(locks.length, "lock") : joinWithAnd(locks.map(nameArm))} was measured with ${range}.`;
+    const steps = [...new Set(sweep.points.map(({ value }) => value))];
+    const who = locks.length > 3 ? plural(locks.length, "lock") : joinWithAnd(locks.map(nameArm));
+    const range = `from ${formatSweepStep(sweep.of, steps[0]!)} to ${formatSweptValue(sweep.of, steps.at(-1)!)}`;
+    return isSweptUnderFaults(sweep.of)
+      ? `No check failed for ${who} in ${plural(steps.length, "step")}, ${range}.`
+      : `The performance of ${who} was measured ${range}.`;
   }
   const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
@@ -45,6 +74,26 @@ export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint
   // Say if the machine was the bottleneck, so that readers do not take the rates as a ranking of the locks.
   const isBusy = sweep.knees.some((knee) => findBottleneckAtSaturation(sweep, knee)?.what === "machine");
   return `Highest sustained rate${isBusy ? ", with the machine at its limit" : ""}: ${joinWithAnd(held)}.`;
+}
+
+/** Recommends the TTL of the first lock, which the user asked about, and names those of the others. */
+function recommendTtls(
+  { points }: ParameterSweep,
+  ttls: readonly ChosenTtl[],
+  nameArm: (point: SweepPoint) => string,
+): string {
+  const sentences = ttls.flatMap(({ arm, ttlMs }, index) => {
+    const point = points.find(({ name, value }) => name === arm && value === ttlMs);
+    if (!point) return [];
+    const [step, waitMs] = [formatSweepStep("ttl", point.value), point.leases?.crashWait.maxMs];
+    const wait = waitMs
+      ? `, and a job waits up to ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)} after a crash`
+      : "";
+    return index === 0
+      ? `Use ${step} with ${nameArm(point)}. Then no lease expires early${wait}.`
+      : `With ${nameArm(point)}, ${step} is enough${wait}.`;
+  });
+  return sentences.join(" ");
 }
 
 /** A lock's highest sustained rate counts as equal to the baseline's within this factor, which is the sweep's resolution. */
@@ -71,11 +120,12 @@ export function describeSweep({ config, plan }: LockResult, { of, points }: Para
   const rounds = plural(Math.max(0, ...points.map(({ rounds }) => rounds.length)), "round");
   const steps = plural(new Set(points.map(({ value }) => value)).size, "step");
   const workers = of === "workers" ? "workers" : `${config.workers} workers`;
+  const concurrency = of === "concurrency" ? "" : ` with concurrency ${config.concurrency}`;
   const load =
     config.rate === "max"
       ? "as fast as possible"
-      : `jobs of ${config.jobTime}${of === "rate" ? "" : ` at ${config.rate}`}`;
+      : `jobs${of === "jobTime" ? "" : ` of ${config.jobTime}`}${of === "rate" ? "" : ` at ${config.rate}`}`;
   const keys = plan.hotKeys && of !== "keys" ? ` on ${plural(plan.hotKeys.count, "key")}` : "";
-  const hold = plan.hotKeys ? `, held for ${config.hold}` : "";
-  return `A sweep of ${of} in ${steps} of ${rounds}: ${workers} with concurrency ${config.concurrency}, ${load}${keys}${hold}`;
+  const hold = plan.hotKeys && of !== "hold" ? `, held for ${config.hold}` : "";
+  return `A sweep of ${flagOfSweep(of)} in ${steps} of ${rounds}: ${workers}${concurrency}, ${load}${keys}${hold}`;
 }

@@ -178,3 +178,14 @@ test("a lock library's console output in virtual time does not appear in Holdfas
   expect((JSON.parse(stdout) as MatrixResult).cells).toHaveLength(1);
   expect(stderr).not.toContain("subscriber error");
 });
+
+test.each([
+  ["withLock(name, ttlMs, work)", 0, /PASSED +Use --ttl \d+s with lock\.fixed\./],
+  ["withLock(name, 30000, work)", 2, /sets its own TTL/],
+])("--sweep ttl answers for %s", async (call, expectedCode, expected) => {
+  const lock = join(import.meta.dirname, "../../examples/lock/lock.fixed.ts");
+  const args = ["lock", "--lock", lock, "--call", call, "--job-time", "1s-8s", "--sweep", "ttl", "--seed", "1"];
+  const { exitCode, stdout } = await startHarness(args, folderForTest());
+  expect(stdout).toMatch(expected);
+  expect(exitCode).toBe(expectedCode);
+});

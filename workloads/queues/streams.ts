@@ -22,10 +22,10 @@ const WARM_UP_JOBS = 10;
 
 /**
  * Claims the messages whose visibility timeout has passed. It also returns their delivery counts, which XAUTOCLAIM does
- * not. Both steps are in one script, so that no other worker claims in between.
+ * not. Both steps are in one script, so that no other worker claims in between. The first result is the cursor of the scan.
  */
 const CLAIM = `
-local claimed = redis.call("XAUTOCLAIM", KEYS[1], ARGV[1], ARGV[2], ARGV[3], "0-0", "COUNT", ARGV[4])
+local claimed = redis.call("XAUTOCLAIM", KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[5], "COUNT", ARGV[4])
 local messages = {}
 for _, message in ipairs(claimed[2]) do
   if message and message[2] then
@@ -33,7 +33,10 @@ for _, message in ipairs(claimed[2]) do
     if pending[1] then messages[#messages + 1] = {message[1], message[2], pending[1][4]} end
   end
 end
-return messages`;
+return {claimed[1], messages}`;
+
+/** The cursor at which a scan of the pending messages begins, and which XAUTOCLAIM returns once it is complete. */
+const START_OF_SCAN = "0-0";
 
 /** Undoes a delivery, unless another worker has claimed the message since. The next worker that looks for overdue messages gets it. */
 const GIVE_BACK = `
@@ -49,7 +52,14 @@ type Message = [id: string, fields: string[], deliveries?: number];
 type PendingEntry = [id: string, consumer: string, idleMs: number, deliveries: number];
 
 interface QueueClient extends Redis {
-  claim(stream: string, group: string, consumer: string, visibilityMs: number, count: number): Promise<Message[]>;
+  claim(
+    stream: string,
+    group: string,
+    consumer: string,
+    visibilityMs: number,
+    count: number,
+    cursor: string,
+  ): Promise<[cursor: string, messages: Message[]]>;
   giveBack(stream: string, group: string, consumer: string, visibilityMs: number, id: string): Promise<null>;
   acknowledge(stream: string, group: string, id: string): Promise<number>;
 }
@@ -120,11 +130,13 @@ function createConsumer(context: QueueContext): QueueConsumer {
     }
   }
 
-  async function claimOverdue(handler: DeliveryHandler): Promise<void> {
+  /** XAUTOCLAIM scans only ten pending messages for each one that it may claim, so a nearly full worker needs several calls. */
+  async function claimOverdue(handler: DeliveryHandler, cursor = START_OF_SCAN): Promise<void> {
     const free = context.concurrency - running;
     if (free <= 0) return;
-    const messages = await client.claim(stream, GROUP, context.consumer, context.visibilityMs, free);
+    const [next, messages] = await client.claim(stream, GROUP, context.consumer, context.visibilityMs, free, cursor);
     for (const message of messages) begin(handler, message);
+    if (next !== START_OF_SCAN && taking) await claimOverdue(handler, next);
   }
 
   function scheduleClaims(handler: DeliveryHandler): void {

@@ -1,3 +1,4 @@
+import { describeSweepPlan } from "../../../reports/summary/sweep.ts";
 import { completeLockOptions, lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
 import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -34,13 +35,14 @@ export const command = defineCommand({
       command: "lock --jitter 50ms --pause 1s --clock-offset 1m --dry-run",
       does: "prints the plan with different settings for the default faults",
     },
+    { command: "lock --job-time 5s-40s --sweep ttl", does: "finds the shortest safe TTL for jobs of 5 to 40 s" },
     { command: "lock --sweep rate", does: "finds the highest sustained rate, with and without the lock" },
     {
       command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
       does: "prints the plan for your own faults, without running it",
     },
   ],
-  complete: (options) => completeLockOptions(options).options,
+  complete: (options, context) => completeLockOptions(options, { ...context, argv: [] }).options,
   async run({ options, file }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
     const request = await makeLockRequest(options, context);
@@ -56,7 +58,7 @@ export const command = defineCommand({
         io.stderr(
           `This long run is split into ${request.parts.count} parts with different seeds. This is the first.\n`,
         );
-      if (request.sweep) io.stderr("This is the first step of the sweep.\n");
+      if (request.sweep) io.stderr(`${describeSweepPlan(request.sweep)}\n`);
       return 0;
     }
     const { recordLockRun } = await import("../../commands/lock/run.ts");

@@ -31,12 +31,12 @@ import {
 } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
-import { type JobTimeOption, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
+import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
-import type { ParsedSweepOption } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
+import { chooseTtlSweepDefaults, listCandidateTtlsMs } from "../../lock/sweep/ttl.ts";
 import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -97,10 +97,13 @@ type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
 /** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
-  const { options, adjustments } = completeLockOptions(given);
+  const { options, adjustments } = completeLockOptions(given, context);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, parts, sweep, tests, locks } = await planRun(options, context, seed);
+  const { plan, parts, sweep, tests, locks } = await planRun(options, context, {
+    seed,
+    choosesTtl: isTtlSearch(given.values),
+  });
   refuseEncrypted(plan, values.redis);
   refuseBesideBridge(plan, values);
   if (values.virtual) assertPlanCanBeSimulated(plan);
@@ -142,12 +145,16 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
 }
 
 /** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
-export function completeLockOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
-  const swept = withOptionDefaults(lockOptionTable, given, {
+export function completeLockOptions(
+  given: LockOptions,
+  context: CommandRequestContext,
+): { options: LockOptions; adjustments: string[] } {
+  const basic = withOptionDefaults(lockOptionTable, given, {
     ...choosePauseDefaults(given.values),
     ...chooseFixedKeyDefaults(given),
-    ...chooseSweepDefaults(given.values),
+    ...chooseSweepDefaults(given.values, given.origins),
   });
+  const swept = basic.values.sweep?.of === "ttl" ? completeTtlSweep(basic, context) : basic;
   rejectFixedKeyConflicts(swept);
   const { defaults, adjustments } = fitRoundsToFaults(
     { ...swept.values, faults: faultTexts(swept.values) },
@@ -161,6 +168,18 @@ export function completeLockOptions(given: LockOptions): { options: LockOptions;
   };
 }
 
+const isTtlSearch = ({ sweep }: LockOptionValues): boolean => sweep?.of === "ttl" && sweep.values === undefined;
+
+/** Fits the load of a TTL sweep to the job times, and chooses its values if the user gave none. */
+function completeTtlSweep(options: LockOptions, context: CommandRequestContext): LockOptions {
+  const { values, origins } = options;
+  const longestMs = longestJobMs(readJobTime(values.jobTime, baseFolderOfOption(origins.jobTime, context)));
+  const defaults = chooseTtlSweepDefaults(values, longestMs, origins.rate?.kind !== "default");
+  const fitted = withOptionDefaults(lockOptionTable, options, defaults);
+  const sweep = { of: "ttl", values: values.sweep?.values ?? listCandidateTtlsMs(values, longestMs) } as const;
+  return { ...fitted, values: { ...fitted.values, sweep } };
+}
+
 /**
  * The time that BullMQ workers get to catch up after a Redis pause. They fetch one job per round trip, so at first they hold few
  * jobs.
@@ -171,59 +190,64 @@ const BULLMQ_CATCH_UP_MS = 500;
 async function planRun(
   options: LockOptions,
   context: CommandRequestContext,
-  seed: number,
+  { seed, choosesTtl }: { seed: number; choosesTtl: boolean },
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "tests"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
   const count = countLongRunParts(values, isSetByUser(origins.rounds));
   const roundMs = Math.floor(values.duration / count / values.rounds);
   const shape = shapeOf(values);
-  const faultContext: PlanContext = {
+  const faultContextFor = ({ workers, jitter, pause, clockOffset }: LockOptionValues): PlanContext => ({
     faults: faultRegistry,
     topology: shape.topology,
-    counts: { nodes: shape.nodes, workers: values.workers, sentinels: shape.sentinels },
+    counts: { nodes: shape.nodes, workers, sentinels: shape.sentinels },
     roundMs,
     rounds: values.rounds,
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
     hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
-    sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
-  };
-  const readFaultsFor = (catchUpMs: number): Promise<FaultPlan> =>
-    readFaultOptions(faultTexts(values), folderOf("faults"), { ...faultContext, catchUpMs }, context.cwd);
-  // Parse the faults before loading the user's modules, which is slow, so that an invalid --faults value is reported quickly.
-  const faults = await readFaultsFor(0);
-  const time = readJobTime(values.jobTime, folderOf("jobTime"));
-  const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
+    sizes: { jitter, pause, clockOffset },
+  });
+  const readFaultsFor = (step: LockOptionValues, catchUpMs: number): Promise<FaultPlan> =>
+    readFaultOptions(faultTexts(step), folderOf("faults"), { ...faultContextFor(step), catchUpMs }, context.cwd);
+  // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is reported quickly.
+  await readFaultsFor(values, 0);
+  readJobTime(values.jobTime, folderOf("jobTime"));
+  const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
   const lockInQueue = locks.some(({ found }) => queueRequiredByLock(found) !== undefined);
+  if (lockInQueue && values.sweep?.of === "ttl")
+    throw invalidOptionsError(
+      "A queue's built-in lock takes its TTL from --visibility: use --sweep visibility=1s,2s,4s.",
+    );
   // If the queue cannot acknowledge a job while the lock is held, the handler uses a "done" marker instead.
   const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
-  const experiment: LockExperiment = {
-    values,
+  const checks = await resolveCustomCheckFiles(values.check, folderOf("check"));
+  /** The experiment for the options of the whole run, or for those of one step of a sweep. */
+  const experimentFor = async (step: LockOptionValues): Promise<LockExperiment> => ({
+    values: step,
     seed,
     ack,
     usesDoneMarker,
     queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
-    job: { ...job.ref, time, idempotent: job.idempotent || undefined },
+    job: { ...job.ref, time: readJobTime(step.jobTime, folderOf("jobTime")), idempotent: job.idempotent || undefined },
     locks: locks.map(({ found, changedDefaults }) => ({
       ...found.ref,
       options: found.options,
       ttlMs:
-        queueRequiredByLock(found) === undefined
-          ? undefined
-          : Number(queue.options.lockDurationMs ?? values.visibility),
-      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
+        queueRequiredByLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? step.visibility),
+      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(step))),
     })),
     lockInQueue,
-    checks: await resolveCustomCheckFiles(values.check, folderOf("check")),
+    checks,
     control: noLockBaselineModule(),
-    faults: usesDoneMarker ? await readFaultsFor(BULLMQ_CATCH_UP_MS) : faults,
-    faultContext,
-  };
+    faults: await readFaultsFor(step, usesDoneMarker ? BULLMQ_CATCH_UP_MS : 0),
+    faultContext: faultContextFor(step),
+  });
+  const experiment = await experimentFor(values);
   const rounds = makeLockPlan(experiment);
   const tried = locks.map(matrixLockOf);
   const tests = listLockTests({ values, plan: rounds, locks: tried, isSplit: count > 1 });
   if (values.sweep) {
-    const sweep = planSweep(values.sweep, options, experiment, rounds);
+    const sweep = await planSweep(options, rounds, { experimentFor, choosesTtl });
     return { plan: sweep.planOf(sweep.first), sweep, tests, locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
@@ -246,43 +270,58 @@ async function planRun(
   };
 }
 
-/** Plans a `--sweep`. The last parameter is the plan that the same options would produce without `--sweep`. */
-function planSweep(
-  { of, values: swept }: ParsedSweepOption,
+/** Plans a `--sweep`. The second parameter is the plan that the same options would produce without `--sweep`. */
+async function planSweep(
   { values, origins }: LockOptions,
-  experiment: LockExperiment,
-  { arms, load, roundMs }: LockPlan,
-): PlannedSweep {
+  { arms, load, roundMs, seed }: LockPlan,
+  {
+    experimentFor,
+    choosesTtl,
+  }: { experimentFor(step: LockOptionValues): Promise<LockExperiment>; choosesTtl: boolean },
+): Promise<PlannedSweep> {
+  const { of, values: swept } = values.sweep!;
   const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
   const askedMs = of === "rate" && values.virtual && !isSetByUser(origins.duration) ? undefined : roundMs;
+  const experiments = new Map<number, LockExperiment>();
+  for (const one of swept ?? [value]) experiments.set(one, await experimentFor(optionsForSweepStep(values, one)));
+  // The baseline without the "already done?" check adds nothing to a sweep. A search for a TTL needs a baseline only to confirm it.
+  const measured = arms.filter(({ name, role }) => (choosesTtl ? role === "lock" : name !== NO_DONE_CHECK_BASELINE));
   return {
     of,
     values: swept,
+    choosesTtl,
     roundMs: askedMs,
     first: {
       value,
-      // A sweep has no faults, so the baseline without the "already done?" check would add no information.
-      arms: arms.map(({ name }) => name).filter((name) => name !== NO_DONE_CHECK_BASELINE),
+      arms: measured.map(({ name }) => name),
       roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
     },
-    planOf: (step) =>
-      makeLockPlan({
+    planOf(step) {
+      // A search chooses further rates and TTLs. They change neither the faults nor the jobs' times, so any experiment fits.
+      const experiment = experiments.get(step.value) ?? experiments.get(value)!;
+      return makeLockPlan({
         ...experiment,
+        seed: step.confirmation ? randomStream(seed, "confirmation", step.confirmation).whole(0, 0x7fff_ffff) : seed,
         values: optionsForSweepStep(values, step.value),
         onlyArms: step.arms,
         faultContext: { ...experiment.faultContext, roundMs: step.roundMs },
-      }),
+      });
+    },
   };
 }
 
 const planPart = (experiment: LockExperiment, part: number): LockPlan =>
   makeLockPlan({ ...experiment, seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff) });
 
-/** Loads the locks, the job and the queue, and refuses them if they do not fit together. */
+/**
+ * Loads the locks, the job and the queue, and refuses them if they do not fit together.
+ * @param comparesRenewal true to add a built-in lock that renews its key if a single lock does not, and vice versa
+ */
 async function loadWorkloads(
   options: LockOptions,
   shape: Shape,
   folderOf: (key: keyof typeof lockOptionTable) => string,
+  comparesRenewal: boolean,
 ): Promise<{
   locks: readonly LoadedLockAdapter[];
   job: ResolvedWorkloadModule & { idempotent: boolean };
@@ -311,6 +350,13 @@ async function loadWorkloads(
   );
   refuseUnusedRenews(texts, values.renews, options.origins);
   refuseUnusedRenewEvery(values, locks);
+  if (comparesRenewal && locks.length === 1 && shape.topology === "single" && !needsFencing) {
+    const renews = values.renews || values.renewEvery !== undefined || locks[0]!.capabilities?.renewal === "auto";
+    const text = renews ? "set-nx" : "set-nx-renewing";
+    const other = findWorkload("lock", text, folderOf("lock"));
+    if (!texts.includes(text))
+      locks.push({ text, found: other, ...(await loadLockAdapter(other, values.virtual, command)) });
+  }
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueueAdapter(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };

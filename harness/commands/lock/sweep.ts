@@ -1,16 +1,24 @@
 import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { formatSweptValue } from "../../../reports/summary/sweep.ts";
+import { formatSweepStep } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
+import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
 import { nextSweepStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
 import { hasGrowingBacklog, mergeRoundMetrics } from "../../results/add-figures.ts";
 import { mergeFindingLists } from "../../results/causes.ts";
-import type { LockResult, SweepPoint } from "../../results/lock-schema.ts";
+import {
+  type ChosenTtl,
+  isSweptUnderFaults,
+  type LockResult,
+  type ParameterSweep,
+  type SweepPoint,
+} from "../../results/lock-schema.ts";
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
-import { assembleSweep, mergeSweepPoints } from "../../results/sweep.ts";
+import { assembleSweep, groupSweepPointsByLock, mergeSweepPoints } from "../../results/sweep.ts";
+import { findShortestSafeTtlMs, ignoresTtl } from "../../results/ttl.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -41,16 +49,31 @@ export async function recordSweep(sweep: PlannedSweep, tools: SweepRunContext): 
     await recorder.measure(step);
     run.save();
   }
+  if (sweep.choosesTtl) await recorder.confirmTtls();
   return recorder.result(run.interruption());
 }
+
+function explainMissingTtls({ ttls = [], points }: ParameterSweep): string[] {
+  return ttls.flatMap(({ arm, ttlMs }) => {
+    if (ttlMs !== null) return [];
+    return ignoresTtl(points.filter(({ name }) => name === arm))
+      ? `${arm} sets its own TTL, so no other one was tested. Pass it the TTL, for example as ttlMs in --call.`
+      : `None of the TTLs was safe for ${arm}. To try longer ones, list them: --sweep ttl=5min,10min.`;
+  });
+}
+
+/** With how many other seeds a chosen TTL is confirmed. */
+const CONFIRMATIONS = 2;
 
 class SweepRecorder {
   points: SweepPoint[] = [];
   private readonly sweep: PlannedSweep;
   private readonly tools: SweepRunContext;
   private readonly startedMs = performance.now();
-  private readonly judged: Pick<LockResult, "properties" | "findings" | "warnings" | "doubts">[] = [];
+  private readonly judged: (Pick<LockResult, "properties" | "findings" | "warnings" | "doubts"> & { value: number })[] =
+    [];
   private stored: { result: LockResult; plan: LockPlan; value: number } | undefined;
+  private ttls: ChosenTtl[] | undefined;
 
   constructor(sweep: PlannedSweep, tools: SweepRunContext) {
     this.sweep = sweep;
@@ -68,24 +91,47 @@ class SweepRecorder {
     this.points = mergeSweepPoints([...this.points, ...points]);
   }
 
+  /** Runs each lock's shortest safe TTL with other seeds. A lock without one gets its longest, which shows what is wrong with it. */
+  async confirmTtls(): Promise<void> {
+    this.ttls = [];
+    for (const [arm, points] of groupSweepPointsByLock(this.points)) {
+      const ttlMs = ignoresTtl(points) ? undefined : findShortestSafeTtlMs(points);
+      const step = { ...this.sweep.first, value: ttlMs ?? points.at(-1)!.value, arms: [MAIN_BASELINE, arm] };
+      let confirmedJobs = 0;
+      for (let confirmation = 1; confirmation <= CONFIRMATIONS && !this.tools.io.signal.aborted; confirmation += 1) {
+        const measured = await this.runStep({ ...step, confirmation });
+        confirmedJobs += measured.find(({ name }) => name === arm)?.jobs.executed ?? 0;
+      }
+      this.ttls.push({ arm, ttlMs: ttlMs ?? null, confirmedJobs });
+    }
+  }
+
   result(interrupted: string | undefined): LockResult {
-    const { stored, judged } = this;
-    const sweep = { ...assembleSweep(this.sweep.of, this.points), stored: stored?.value };
+    const { stored, judged, ttls } = this;
+    const { of } = this.sweep;
+    const sweep = { ...assembleSweep(of, this.points), ttls, stored: stored?.value };
     if (!stored) return { ...this.tools.unfinished(interrupted), sweep };
-    const doubts = [...new Set(judged.flatMap((part) => part.doubts ?? []))];
+    const doubts = [...new Set([...judged.flatMap((part) => part.doubts ?? []), ...explainMissingTtls(sweep)])];
     const whole = {
       ...stored.result,
       ...this.tools.run.envelope(),
       sweep,
+      // The stored step may be a confirmation, which has a seed of its own.
+      seed: Number(stored.result.config.seed),
       findings: mergeFindingLists(judged.map(({ findings }) => findings)),
       warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
       doubts: doubts.length > 0 ? doubts : undefined,
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
     const properties = mergePropertyResults(rows);
-    // Successful acquires at one sweep step must not hide that the lock made no progress at another.
-    const standstills = rows.flatMap(({ arm, name, ...row }) =>
-      name === "progress" && row.state === "not tested" ? [{ arm, property: name, message: row.message }] : [],
+    // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not test its jobs.
+    const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
+    const untested = judged.flatMap(({ value, properties = [] }) =>
+      properties.flatMap(({ arm, name, ...row }) =>
+        needed.includes(name) && row.state === "not tested"
+          ? [{ arm, property: name, message: `With ${formatSweepStep(of, value)}: ${row.message}` }]
+          : [],
+      ),
     );
     const isTested = (line: string) => properties.some(({ name }) => line.startsWith(`${name}: `));
     return {
@@ -95,7 +141,7 @@ class SweepRecorder {
         ...whole,
         plan: stored.plan,
         properties,
-        doubts: [...doubts.map((message) => ({ message })), ...standstills],
+        doubts: [...doubts.map((message) => ({ message })), ...untested],
         interrupted,
       }),
     };
@@ -106,13 +152,14 @@ class SweepRecorder {
     const { value, roundMs } = step;
     const plan = this.sweep.planOf(step);
     // A real round at a high rate has tens of thousands of jobs, so each round is judged separately to bound memory.
-    const parts = this.tools.virtual ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
+    const isWhole = this.tools.virtual || isSweptUnderFaults(this.sweep.of);
+    const parts = isWhole ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
     const points: SweepPoint[] = [];
     for (const part of parts) {
       const result = await this.runPart(part, step);
       if (!result) return [];
-      for (const { name, lock, role, rounds } of result.arms)
-        points.push({ name, lock, role, value, roundMs, rounds, ...mergeRoundMetrics(rounds) });
+      for (const { name, lock, role, givenTtlMs, rounds } of result.arms)
+        points.push({ name, lock, role, givenTtlMs, value, roundMs, rounds, ...mergeRoundMetrics(rounds) });
     }
     return mergeSweepPoints(points);
   }
@@ -123,8 +170,9 @@ class SweepRecorder {
     try {
       const result = await recordPart(plan, folder, this.withStepInProgress(step));
       if (io.signal.aborted) return undefined;
+      if (this.sweep.choosesTtl && !step.confirmation) return result;
       const { properties, findings, warnings, doubts } = result;
-      this.judged.push({ properties, findings, warnings, doubts });
+      this.judged.push({ value: step.value, properties, findings, warnings, doubts });
       if (!this.stored || (result.status === "failed" && this.stored.result.status !== "failed")) {
         this.stored = { result, plan, value: step.value };
         run.storing(() => {
@@ -139,14 +187,15 @@ class SweepRecorder {
     }
   }
 
-  private withStepInProgress({ value }: SweepStep): CommandIo {
+  private withStepInProgress({ value, confirmation }: SweepStep): CommandIo {
     const { io } = this.tools;
     const { of, values } = this.sweep;
-    const place = values ? ` (${values.indexOf(value) + 1} of ${values.length})` : "";
+    const listed = values?.includes(value) ? ` (${values.indexOf(value) + 1} of ${values.length})` : "";
+    const place = confirmation ? ` (confirmation ${confirmation} of ${CONFIRMATIONS})` : listed;
     const update: CommandIo["progress"]["update"] = (state) =>
       io.progress.update({
         ...state,
-        phase: `${formatSweptValue(of, value)}${place}, ${state.phase}`,
+        phase: `${formatSweepStep(of, value)}${place}, ${state.phase}`,
         elapsedMs: performance.now() - this.startedMs,
         totalMs: undefined,
       });

@@ -6,6 +6,7 @@ import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
+import { isSweptUnderFaults } from "../../results/lock-schema.ts";
 import { LOCK_TESTS, type LockTest, type LockTestName, OPTIONAL_LOCK_TESTS } from "../../results/lock-tests.ts";
 
 export const BENCHMARKS = ["latency", "throughput"] as const;
@@ -32,8 +33,15 @@ const pureBenchmarkOption = ({ values, plan }: RunFacts): string | false =>
 
 /** The first rule that skips a test gives the reason. */
 const SKIP_RULES: readonly SkipRule[] = [
-  // The rounds of these runs are benchmarks themselves.
-  { skips: LOCK_TESTS, reason: ({ values }) => values.sweep !== undefined && "--sweep" },
+  // The rounds of these runs are benchmarks themselves. A sweep under faults also judges its duplicates.
+  {
+    skips: LOCK_TESTS,
+    reason: ({ values: { sweep } }) => sweep !== undefined && !isSweptUnderFaults(sweep.of) && "--sweep",
+  },
+  {
+    skips: LOCK_TESTS.filter((name) => name !== "duplicates"),
+    reason: ({ values }) => values.sweep !== undefined && "--sweep",
+  },
   { skips: LOCK_TESTS, reason: ({ values }) => values.rate === "max" && "--rate max" },
   { skips: CORRECTNESS_TESTS, reason: pureBenchmarkOption },
   { skips: BENCHMARKS, reason: ({ values }) => values.virtual && "virtual time" },

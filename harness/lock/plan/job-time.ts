@@ -1,16 +1,19 @@
 import type { JobTime } from "../../contracts/lock-plan.ts";
+import { maxBy } from "../../core/collections.ts";
 import { formatDurationMs, MAX_DURATION_MS, parseDurationMs, UnitError } from "../../core/config/units.ts";
 import { parseJson } from "../../core/text-file.ts";
 
 /** A parsed `--job-time` value, before any file of recorded times has been read. */
 export type JobTimeOption = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };
 
-const howTo = "write constant(3s), lognormal(p50=650ms, p99=4s, max=3s) or recorded(FILE).";
+const howTo = "write 3s, 5s-40s, lognormal(p50=650ms, p99=4s, max=3s) or recorded(FILE).";
 
-/** `constant(3s)`, `3s`, `lognormal(p50=..., p99=..., max=...)`, `recorded(file)`. Throws `UnitError`. */
+/** `constant(3s)`, `3s`, `5s-40s`, `lognormal(p50=..., p99=..., max=...)`, `recorded(file)`. Throws `UnitError`. */
 export function parseJobTime(text: string): JobTimeOption {
   const [, kind = "", inner = ""] = /^\s*([a-z]+)\s*\((.*)\)\s*$/is.exec(text) ?? [];
   if (kind === "") {
+    const [, min, max] = /^\s*([\d.]+\s*[a-zµ]*)\s*(?<!\de)[-–]\s*([\d.].*)$/i.exec(text) ?? [];
+    if (min !== undefined && max !== undefined) return uniform(text, parseDurationMs(min.trim()), parseDurationMs(max));
     if (/^[\d.]/.test(text.trim())) return { kind: "constant", ms: parseDurationMs(text) };
     throw new UnitError(`"${text}" is not a valid job time distribution; ${howTo}`);
   }
@@ -22,11 +25,17 @@ export function parseJobTime(text: string): JobTimeOption {
 
 export function formatJobTime(time: JobTimeOption | JobTime): string {
   if (time.kind === "constant") return `constant(${formatDurationMs(time.ms)})`;
+  if (time.kind === "uniform") return `${formatDurationMs(time.minMs)}-${formatDurationMs(time.maxMs)}`;
   if (time.kind === "recorded") {
     return "file" in time ? `recorded(${time.file})` : `recorded(${time.valuesMs.length} values)`;
   }
   const [p50, p99, max] = [time.p50Ms, time.p99Ms, time.maxMs].map((ms) => formatDurationMs(ms));
   return `lognormal(p50=${p50}, p99=${p99}, max=${max})`;
+}
+
+export function longestJobMs(time: JobTime): number {
+  if (time.kind === "constant") return time.ms;
+  return time.kind === "recorded" ? maxBy(time.valuesMs, (ms) => ms) : time.maxMs;
 }
 
 /** Recorded job times: one duration a line (a bare number is ms), or a JSON array of numbers in ms. */
@@ -49,6 +58,11 @@ export function parseRecordedJobTimesMs(contents: string): number[] {
     );
   }
   return values;
+}
+
+function uniform(text: string, minMs: number, maxMs: number): JobTimeOption {
+  if (minMs >= maxMs) throw new UnitError(`"${text}": the shorter time must come first, as in 5s-40s.`);
+  return { kind: "uniform", minMs, maxMs };
 }
 
 function lognormal(text: string, inner: string): JobTimeOption {

@@ -16,7 +16,7 @@ import { readCallOption } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockOptionValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
-import { jobHandlerKindOf, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
+import { jobHandlerKindOf, MAIN_BASELINE, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
@@ -173,7 +173,12 @@ function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperimen
     lock: { ...control, name: NO_DONE_CHECK_BASELINE, options: {} },
     look: false,
   };
-  const none: PlannedArm = { name: "none", role: "control", lock: { ...control, name: "none", options: {} }, look };
+  const none: PlannedArm = {
+    name: MAIN_BASELINE,
+    role: "control",
+    lock: { ...control, name: MAIN_BASELINE, options: {} },
+    look,
+  };
   const controls = !withControl ? [] : look ? [literal, none] : [none];
   refuseNamesakes(locks.filter(isBridged).map(lockDisplayName));
   return [...controls, ...locks.map((lock) => lockArm(lock, look))];
@@ -269,6 +274,7 @@ const z99 = 2.3263478740408408;
 function jobTimeUs(time: JobTime, random: RandomStream): () => number {
   const toUs = (ms: number) => Math.round(ms * 1_000);
   if (time.kind === "constant") return () => toUs(time.ms);
+  if (time.kind === "uniform") return () => toUs(time.minMs + random.float() * (time.maxMs - time.minMs));
   if (time.kind === "recorded") return () => toUs(random.pick(time.valuesMs));
   const sigma = Math.log(time.p99Ms / time.p50Ms) / z99;
   const draw = randomLogNormal.source(() => random.float())(Math.log(time.p50Ms), sigma);

@@ -18,6 +18,8 @@ export const withPlainHandler = (plan: LockPlan): LockPlan =>
 
 /** The name of the baseline that has neither a lock nor an "already done?" check. */
 export const NO_DONE_CHECK_BASELINE = "none-literal";
+/** The name of the baseline that has the same handler as the locks. */
+export const MAIN_BASELINE = "none";
 
 /**
  * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a Redis server

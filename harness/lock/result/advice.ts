@@ -2,6 +2,7 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { LockUsageAdvice } from "../../results/lock-schema.ts";
+import { adviseTtlMs, formatAdvisedTtl, TTL_MARGIN } from "../../results/ttl.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
 import { countTestableMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -18,18 +19,25 @@ export function buildLockAdvice(
   const ofLocks = facts.filter(({ arm }) => !controls.has(arm));
   const measured = ofLocks.some(({ holdsMs }) => holdsMs.length > 0) ? ofLocks : facts;
   const jobTimesMs = measured.flatMap(({ holdsMs }) => holdsMs);
-  const ttl = ttlAdvice(jobTimesMs);
+  const leases = measured.flatMap(({ leases }) => leases ?? []);
+  const unrenewedMs = leases.length === 0 ? undefined : Math.max(...leases.map((one) => one.longestUnrenewedMs));
   const worth = worthOf(measured, jobTimesMs);
   const inLocks = findings.filter(({ arm }) => !controls.has(arm));
   const notes = [
-    ...ttlNotes(ttl, plan),
+    ...ttlNotes(unrenewedMs, plan),
     ...expiredHoldNotes(inLocks),
     ...assumptionNotes(inLocks),
     ...sequentialNotes(inLocks, plan),
     ...droppedNotes(ofLocks),
     ...worthNotes(worth),
   ];
-  return { ...ttl, lockWorthIt: worth, notes, roundsForComparison: roundsNeeded(facts) };
+  return {
+    jobTimeP999Ms: quantile(sorted(jobTimesMs), 0.999),
+    suggestedTtlMs: unrenewedMs === undefined ? null : adviseTtlMs(unrenewedMs),
+    lockWorthIt: worth,
+    notes,
+    roundsForComparison: roundsNeeded(facts),
+  };
 }
 
 type Note = LockUsageAdvice["notes"][number];
@@ -53,16 +61,17 @@ function worthOf(facts: readonly RoundMeasurements[], jobTimesMs: readonly numbe
   return { ...total, productPerKey: known.length > 0 ? Math.max(...known) : null };
 }
 
-function ttlNotes({ jobTimeP999Ms, suggestedTtlMs }: ReturnType<typeof ttlAdvice>, { ttlMs, job }: LockPlan): Note[] {
-  if (jobTimeP999Ms === null || suggestedTtlMs === null || ttlMs >= suggestedTtlMs) return [];
-  const relation = ttlMs < jobTimeP999Ms ? "below" : "less than 1.5 times";
+/** Advises a longer TTL if this run's TTL leaves too little room. */
+function ttlNotes(unrenewedMs: number | undefined, { ttlMs, job }: LockPlan): Note[] {
+  if (unrenewedMs === undefined || ttlMs >= adviseTtlMs(unrenewedMs)) return [];
+  const relation = ttlMs < unrenewedMs ? "below" : `less than ${TTL_MARGIN} times`;
   const kind = job.time.kind === "recorded" ? "recorded" : "synthetic";
   return [
     {
       topic: "ttl",
       text:
-        `The ${kind} jobs held the lock for up to ${formatNanoseconds(jobTimeP999Ms * 1e6)}, including pauses. This run's TTL of ${formatNanoseconds(ttlMs * 1e6)} is ${relation} that duration. ` +
-        `For such jobs, use a TTL of ${formatNanoseconds(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
+        `The ${kind} jobs held the lock for up to ${formatNanoseconds(unrenewedMs * 1e6)} without a renewal, including pauses. This run's TTL of ${formatNanoseconds(ttlMs * 1e6)} is ${relation} that duration. ` +
+        `For such jobs, use a TTL of ${formatAdvisedTtl(adviseTtlMs(unrenewedMs))} or more, or renew the lock while the job runs.`,
     },
   ];
 }
@@ -176,14 +185,4 @@ export function estimateNeedForLock({
   const productPerKey = (meanJobMs / 1000) * ((busiest - 1) / (overMs / 1000));
   const worthIt = !(meanJobMs < SHORT_JOB_MS && product < WORTH_IT_THRESHOLD);
   return { product, productPerKey, threshold: WORTH_IT_THRESHOLD, meanJobMs, worthIt };
-}
-
-/** The suggested TTL: 1.5 times the P99.9 of the time for which jobs held the lock. */
-export function ttlAdvice(jobTimesMs: readonly number[]): {
-  jobTimeP999Ms: number | null;
-  suggestedTtlMs: number | null;
-} {
-  const jobTimeP999Ms = quantile(sorted(jobTimesMs), 0.999);
-  if (jobTimeP999Ms === null) return { jobTimeP999Ms, suggestedTtlMs: null };
-  return { jobTimeP999Ms, suggestedTtlMs: Math.max(1, Math.ceil(1.5 * jobTimeP999Ms)) };
 }

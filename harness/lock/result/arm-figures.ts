@@ -72,6 +72,7 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     crashes: facts.crashes,
     cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,
     contention: contention && summarizeContention(contention),
+    leases: facts.leases,
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
   };

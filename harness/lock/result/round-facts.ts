@@ -13,7 +13,7 @@ import {
   overlapsInterval,
 } from "../../history/fault-windows.ts";
 import type { JobExecution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
-import type { Backlog, HotKeyFigures, JobCounts } from "../../results/lock-schema.ts";
+import type { Backlog, HotKeyFigures, JobCounts, LeaseFigures } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { EnqueueTiming } from "../../statistics/starts.ts";
 import { findDuplicateJobs } from "../checks/duplicates.ts";
@@ -25,6 +25,7 @@ import { measureBacklog } from "./backlog.ts";
 import { measureContention, type RoundContention } from "./contention.ts";
 import { countDuplicatesByCause } from "./duplicate-causes.ts";
 import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
+import { measureLeases } from "./leases.ts";
 
 /** The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the start of the run. */
 export interface RoundMeasurements {
@@ -62,6 +63,7 @@ export interface RoundMeasurements {
   starts: readonly EnqueueTiming[];
   /** The times from the grant to the call of release, in ms, for executions that had an effect. */
   holdsMs: readonly number[];
+  leases: LeaseFigures | undefined;
   jobsPerKey: readonly number[];
   /** When each executed job was completed: the time of its first acknowledgement, or of its effect if it was never acknowledged. */
   completedNs: readonly number[];
@@ -114,6 +116,7 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
     servicesNs: executions.flatMap(serviceOf),
     starts: startsOf(index, executions, load.startNs),
     holdsMs: holdTimesMs(index),
+    leases: measureLeases(round),
     jobsPerKey: jobsPerKeyOf(index),
     completedNs,
     repeatedNs: duplicates.flatMap(({ effects: done }) => {

@@ -1,6 +1,7 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { SweepPoint, SweptOption } from "../../results/lock-schema.ts";
 import { findSaturationPoint, groupSweepPointsByLock } from "../../results/sweep.ts";
+import { nextLongerTtlMs } from "./ttl.ts";
 
 /** One step of a sweep: an ordinary run at one value, with its own plan. */
 export interface SweepStep {
@@ -8,12 +9,16 @@ export interface SweepStep {
   /** The locks and baselines that have yet to be measured at this value. */
   arms: readonly string[];
   roundMs: number;
+  /** Set for a run that confirms a chosen TTL. Each number, from 1, stands for another seed. */
+  confirmation?: number;
 }
 
 export interface PlannedSweep {
   of: SweptOption;
   /** The values to sweep. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
+  /** True if Holdfast chose the values, to find the shortest safe TTL. Some are meant to fail, so only the confirmations are judged. */
+  choosesTtl?: boolean;
   first: SweepStep;
   /** The round length from the options. If undefined, each round is just long enough to detect a backlog at its rate. */
   roundMs: number | undefined;
@@ -51,7 +56,9 @@ export const roundMsForJobs = (points: readonly SweepPoint[]): number =>
 export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]): SweepStep | undefined {
   if (points.length === 0) return sweep.first;
   const wanted = [...groupSweepPointsByLock(points)].flatMap(([arm, own]) => {
-    const value = sweep.values ? sweep.values[own.length] : nextRate(own, sweep.first.value);
+    const value = sweep.values
+      ? (sweep.values[own.length] ?? (sweep.choosesTtl ? nextLongerTtlMs(own) : undefined))
+      : nextRate(own, sweep.first.value);
     return value === undefined ? [] : [{ arm, value, own }];
   });
   if (wanted.length === 0) return undefined;

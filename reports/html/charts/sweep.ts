@@ -10,7 +10,7 @@ import {
   loadMetricLabel,
   spreadOverRounds,
 } from "../../summary/load-figures.ts";
-import { formatSweptValue } from "../../summary/sweep.ts";
+import { formatSweptTick, formatSweptValue, nameSweptOption } from "../../summary/sweep.ts";
 import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
@@ -40,12 +40,6 @@ interface Mark {
 
 type Curve = Omit<SweepLine, "points"> & { marks: readonly Mark[] };
 
-const AXIS_NAMES: Readonly<Record<SweptOption, string>> = {
-  rate: "jobs offered a second",
-  workers: "workers",
-  keys: "keys",
-};
-
 /** Plots one metric against the option that `--sweep` varies, with a line for each lock or baseline. */
 export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines: readonly SweepLine[]): Markup {
   const curves = lines
@@ -63,7 +57,7 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines
     legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
     draw: (size) => draw(size, { of, shown, curves, values }),
     table: {
-      head: [AXIS_NAMES[of], ...curves.map(({ label }) => label)],
+      head: [nameSweptOption(of), ...curves.map(({ label }) => label)],
       rows: values.map((value) => [formatSweptValue(of, value), ...curves.map((curve) => cell(curve, value))]),
     },
   });
@@ -86,7 +80,8 @@ interface Drawn {
 function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
   const height = size.compact ? 246 : 316;
   const plot: PlotArea = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
-  const x = scaleLog()
+  // A logarithmic axis has no place for a fault that is turned off, or for a clock that is behind.
+  const x = (values[0]! > 0 ? scaleLog() : scaleLinear())
     .domain([values[0]!, values.at(-1)!])
     .range([plot.left + 16, plot.right - 16]);
   const heights = curves.flatMap(({ marks }) => marks.flatMap(({ figure, range }) => [figure, ...range]));
@@ -97,7 +92,7 @@ function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
   ).digits(1);
   const ticks = withRoom(values, x).map(
     (value) =>
-      html`<line class="grid" x1="${x(value)}" x2="${x(value)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(value)}" y="${plot.bottom + 18}" text-anchor="middle">${formatNumber(value, 2)}</text>`,
+      html`<line class="grid" x1="${x(value)}" x2="${x(value)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(value)}" y="${plot.bottom + 18}" text-anchor="middle">${formatSweptTick(of, value)}</text>`,
   );
   const drawMark = ({ value, figure, range: [low, high], isOverloaded }: Mark) =>
     html`<line class="line" x1="${x(value)}" x2="${x(value)}" y1="${y.at(low)}" y2="${y.at(high)}"/><circle class="${isOverloaded ? "ring" : "dot"}" cx="${x(value)}" cy="${y.at(figure)}" r="4"/>`;
@@ -105,8 +100,8 @@ function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
     ({ series, marks }) =>
       html`<g class="${series}"><path class="line ${series}" d="${validatedSvgPathData(path(marks))}"/>${marks.map(drawMark)}</g>`,
   );
-  const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${AXIS_NAMES[of]}</text>`;
-  const label = `${loadMetricLabel(shown)} against ${AXIS_NAMES[of]}`;
+  const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${nameSweptOption(of)}</text>`;
+  const label = `${loadMetricLabel(shown)} against ${nameSweptOption(of)}`;
   return chartSvg(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
 }
 

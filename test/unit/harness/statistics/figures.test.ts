@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { estimateNeedForLock, ttlAdvice } from "../../../../harness/lock/result/advice.ts";
+import { estimateNeedForLock } from "../../../../harness/lock/result/advice.ts";
 import { mean, quantile, sorted, tailQuantile } from "../../../../harness/statistics/quantiles.ts";
 import { countTestableMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
 import { summarizeEnqueueLag } from "../../../../harness/statistics/starts.ts";
@@ -67,14 +67,6 @@ describe("the advice on whether a workload needs a lock", () => {
       worthIt: null,
     });
   });
-});
-
-test("the suggested TTL is 1.5 times the p99.9 job time", () => {
-  expect(ttlAdvice(Array.from({ length: 1000 }, (_, index) => index + 1))).toEqual({
-    jobTimeP999Ms: 999,
-    suggestedTtlMs: 1499,
-  });
-  expect(ttlAdvice([])).toEqual({ jobTimeP999Ms: null, suggestedTtlMs: null });
 });
 
 test("a comparison needs more rounds the more metrics it tests: 9 for 7 metrics, 10 for 14, and 1 for none", () => {

@@ -84,3 +84,22 @@ test("a Redis Streams worker that reaches its concurrency limit by reclaiming a 
   await delivered(2);
   expect(deliveries).toEqual(["1.1: old, try 2", "2.1: new, try 1"]);
 });
+
+test("a worker with one free slot finds an overdue job behind many running ones", async () => {
+  const producer = streams.createProducer(context("0"));
+  closing.push(producer);
+  await producer.setup();
+  for (let job = 1; job <= 30; job += 1) await producer.add({ job: `job${job}`, key: "k", durationUs: 0 });
+  await redis.client.xreadgroup("GROUP", "workers", "busy", "STREAMS", "test:queue", ">");
+  const pending = (await redis.client.xpending("test:queue", "workers", "-", "+", 30)) as [string][];
+  await redis.client.xclaim("test:queue", "workers", "busy", 0, pending.at(-1)![0], "IDLE", 3_600_000, "JUSTID");
+  const consumer = streams.createConsumer({ ...context("1.1"), concurrency: 1, visibilityMs: 3_600_000 });
+  closing.push(consumer);
+  const jobs: string[] = [];
+  await consumer.start(({ job }) => new Promise(() => jobs.push(job)));
+  await until(
+    () => jobs.length,
+    (count) => count > 0,
+  );
+  expect(jobs).toEqual(["job30"]);
+});

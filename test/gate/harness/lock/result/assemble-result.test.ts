@@ -200,7 +200,7 @@ describe("a lock result's metrics", () => {
 
   test("a lock run's metrics suggest a TTL from the measured hold times", () => {
     expect(result.advice.jobTimeP999Ms).toBeCloseTo(499, 6);
-    expect(result.advice.suggestedTtlMs).toBe(749);
+    expect(result.advice.suggestedTtlMs).toBe(750);
     expect(result.advice.lockWorthIt.product).toBeCloseTo(0.499, 6);
     expect(result.advice.lockWorthIt).toMatchObject({ productPerKey: 0, worthIt: true });
   });

@@ -41,6 +41,27 @@ test("harness lock --sweep keys plans one acquire loop per worker, and no extra 
   expect(replay).toBe("npx harness lock --sweep keys=8,1 --seed 1");
 });
 
+test("--sweep pause gives each step its own faults", async () => {
+  const { sweep } = await request({ sweep: ["pause=0,1s,8s"] });
+  const pausesMs = (value: number) =>
+    sweep!
+      .planOf({ ...sweep!.first, value })
+      .rounds[0]!.faults.flatMap(({ name, forMs }) => (name === "redis-pause" ? forMs : []));
+  expect([0, 1_000, 8_000].map(pausesMs)).toEqual([[], [1_000, 1_000], [8_000]]);
+});
+
+test("--sweep ttl fits its load and values to the job times", async () => {
+  const { sweep, plan, virtual } = await request({ sweep: ["ttl"], jobTime: ["5s-40s"] });
+  expect([virtual, sweep!.values]).toEqual([true, [5_000, 8_000, 14_000, 23_000, 39_000, 67_000]]);
+  expect(plan.arms.map(({ name }) => name)).toEqual(["set-nx", "set-nx-renewing"]);
+  const jobsMs = plan.rounds[0]!.arrivals.map(({ durationUs }) => durationUs / 1_000);
+  expect(jobsMs.length).toBeGreaterThanOrEqual(150);
+  expect(jobsMs.filter((ms) => ms < 5_000 || ms > 40_000)).toEqual([]);
+  expect(plan.rounds[0]!.faults.filter(({ name }) => name === "worker-kill")).toHaveLength(6);
+  const seeds = [1, 2].map((confirmation) => sweep!.planOf({ ...sweep!.first, confirmation }).seed);
+  expect(new Set([plan.seed, ...seeds]).size).toBe(3);
+});
+
 test("harness lock --sweep rate plans one no-lock baseline and no faults, and begins at the given rate", async () => {
   const { plan } = await request({ sweep: ["rate"], rate: ["100/s"] });
   expect(plan.arms.map(({ name }) => name)).toEqual(["none", "set-nx"]);
@@ -99,11 +120,11 @@ test("--pause resizes the pause of a fault profile even if the profile is combin
 
 test.each([
   [{ jitter: ["50ms"], faults: ["redis-pause(for=1s)"] }, "write jitter(base=200us, p99=50ms) in --faults"],
-  [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile default or incident"],
+  [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile default or crashes or incident"],
   [{ pause: ["0"], faults: ["none"] }, "remove --pause and name only the faults that you want"],
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
   [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures only performance, without faults: remove either --jitter"],
-  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
+  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep rate measures only performance, without faults: remove either --pause"],
 ])("an option that sizes a fault is rejected if it affects none of the chosen faults: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
 });

@@ -15,7 +15,7 @@ describe("job times", () => {
   });
 
   test("--job-time distributions are formatted back to the text that was parsed", () => {
-    for (const text of ["constant(3s)", "lognormal(p50=600ms, p99=3.8s, max=3s)", "recorded(times.txt)"]) {
+    for (const text of ["constant(3s)", "5s-40s", "lognormal(p50=600ms, p99=3.8s, max=3s)", "recorded(times.txt)"]) {
       expect(formatJobTime(parseJobTime(text))).toBe(text);
     }
   });
@@ -28,7 +28,9 @@ describe("job times", () => {
     ["lognormal(p50=2s, p99=1s)", "p99 must be greater than p50"],
     ["lognormal(p50=2s, p99=9s, max=1s)", "max would cap more than half of the jobs"],
     ["recorded()", "recorded() needs a file"],
-    ["slow", "is not a valid job time distribution; write constant(3s)"],
+    ["slow", "is not a valid job time distribution; write 3s, 5s-40s"],
+    ["40s-5s", "the shorter time must come first"],
+    ["5-40s", '"5" has no unit'],
   ])("the invalid --job-time %s is rejected", (text, message) => {
     expect(() => parseJobTime(text)).toThrow(message);
   });

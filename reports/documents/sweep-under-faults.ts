@@ -1,0 +1,82 @@
+// The first screen of a sweep under faults, such as `--sweep ttl`: for each value, the duplicates and the wait after a crash.
+import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
+import { countPreventableDuplicates, TTL_MARGIN } from "../../harness/results/ttl.ts";
+import { cellText, type ReportDocument, type ReportTable, type TableCell } from "../document.ts";
+import { formatDuration, formatNumber, MISSING_VALUE_DASH, plural } from "../format.ts";
+import { describeDuplicates, explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
+import { formatSweptValue, listSweepSeries, nameSweptOption } from "../summary/sweep.ts";
+
+export function summariseSweepUnderFaults(
+  result: LockResult,
+  sweep: ParameterSweep,
+): Pick<ReportDocument, "figures" | "figureNotes" | "terminalSummary"> {
+  const table = tableOf(sweep);
+  const locks = result.arms.filter(({ role }) => role === "lock");
+  const notes = [
+    ...(result.status === "passed" ? explainChoice(sweep) : []),
+    ...explainBacklog({ ...result, arms: locks }),
+  ];
+  return {
+    figures: table,
+    figureNotes: notes,
+    terminalSummary: { figures: [{ table }], notes, isForEveryVerdict: true },
+  };
+}
+
+interface Column {
+  name: string;
+  isShown(point: SweepPoint): boolean;
+  cell(point: SweepPoint): TableCell;
+}
+
+const COLUMNS: readonly Column[] = [
+  {
+    name: "duplicates",
+    isShown: () => true,
+    cell(point) {
+      const duplicated = countPreventableDuplicates(point);
+      const text = describeDuplicates({ executed: point.jobs.executed, duplicated });
+      return { text, tone: duplicated > 0 && point.role === "lock" ? "bad" : "plain" };
+    },
+  },
+  { name: "lost", isShown: ({ jobs }) => jobs.lost > 0, cell: ({ jobs }) => formatNumber(jobs.lost) },
+  {
+    name: "wait after a crash",
+    isShown: ({ role, leases }) => role === "lock" && Boolean(leases?.crashWait.count),
+    cell: ({ leases }) => formatDuration(leases?.crashWait.maxMs && Math.ceil(leases.crashWait.maxMs / 1_000) * 1_000),
+  },
+];
+
+function tableOf(sweep: ParameterSweep): ReportTable {
+  const { of, points, ttls = [] } = sweep;
+  const columns = listSweepSeries(sweep).flatMap((series) =>
+    COLUMNS.filter(({ isShown }) => series.some(isShown)).map((column) => ({ ...column, series })),
+  );
+  const rows = [...new Set(points.map(({ value }) => value))].map((value) => [
+    formatSweptValue(of, value),
+    ...columns.map(({ series, name, cell }): TableCell => {
+      const point = series.find((one) => one.value === value);
+      if (!point) return MISSING_VALUE_DASH;
+      const isChosen = name === "duplicates" && ttls.some(({ arm, ttlMs }) => arm === point.name && ttlMs === value);
+      return isChosen ? { text: `→ ${cellText(cell(point))}`, tone: "good" } : cell(point);
+    }),
+  ]);
+  return {
+    head: [
+      nameSweptOption(of),
+      ...columns.map(({ series, name }) => ({ small: lockColumnHeading(series[0]!), text: name })),
+    ],
+    align: `l${"r".repeat(columns.length)}`,
+    rows,
+  };
+}
+
+function explainChoice({ ttls, points }: ParameterSweep): string[] {
+  const [first] = ttls ?? [];
+  const point = points.find(({ name, value }) => name === first?.arm && value === first.ttlMs);
+  if (!first || !point?.leases) return [];
+  return [
+    `A holder went up to ${formatDuration(point.leases.longestUnrenewedMs)} without a renewal, including pauses. The marked TTL is the first that is at least ${TTL_MARGIN} times as long, and ${plural(first.confirmedJobs, "job")} from other seeds confirmed it.`,
+    "Not guaranteed: exclusion if a job or a pause is longer than those tested. Use fencing tokens.",
+  ];
+}
