@@ -12,7 +12,7 @@ import type { Status } from "../results/common-schema.ts";
 import { type AcceptedFinding, appliesTo, applyAcceptedFindings } from "../results/known.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
-import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
+import { createRunFolder, GITIGNORE_FILE, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
 import {
   type NamedReporter,
@@ -265,7 +265,7 @@ export class Run<Kind extends Result["kind"]> {
   /** Whether the run folder contains more than the plan and the initial result. Always true for a folder that the caller supplied. */
   #hasRecorded(): boolean {
     if (this.#hasSaved || this.#options.folder !== undefined) return true;
-    return readdirSync(this.folder.path).some((name) => name !== PLAN_FILE && name !== RESULT_FILE);
+    return readdirSync(this.folder.path).some((name) => ![PLAN_FILE, RESULT_FILE, GITIGNORE_FILE].includes(name));
   }
 
   /** Performs a write to the run folder, and defers any storage error until the reports have been generated. */

@@ -1,3 +1,4 @@
+import { findGeneratedParts } from "./generated-text.ts";
 import { tryOr } from "./try-or.ts";
 
 /** A part of a text that looks like a secret. */
@@ -34,23 +35,36 @@ const STANDS_FOR_SOMETHING = /^\*\*\*|^\$\{?[A-Z_]\w*\b[^\w]*$|\{(secret:\w+|[a-
 /** Matches the start of a regular expression, as in `--effect 'password=(\S+)'`, even if the value was cut at the backslash. */
 const STARTS_A_PATTERN = /^\(?(\?[:<]|\.[*+]|\\[sSdDwW]|\[.{1,60}\][*+{])|^\((\[\^?|[a-z]+\|[a-z|]+\)?)?$|^\[\^?$/;
 const IS_SETTING = /^(true|false|yes|no|on|off|enabled|disabled|none|null|undefined|\d{1,3})$/i;
+/** Matches an obvious dummy, such as `test` or `fake-api-key`. A workflow can contain it. */
+export const DUMMY_PATTERN =
+  /^((sk|pk|re|whsec)_)?(test|dummy|fake|placeholder|x{3,})([-_]?(api|key|token|secret|password|dummy))*$/i;
 
 /**
  * Whether a named value is a secret. A bare `key` or `token` is usually a Redis key or lock token, so it counts only if the value is
  * long.
  */
 export function isSecretValue(name: string, value: string, { isInUrl = false } = {}): boolean {
-  return !STANDS_FOR_SOMETHING.test(value) && isSecretVariable(name, value, { isInUrl });
+  return !STANDS_FOR_SOMETHING.test(value) && isNamedSecret(name, value, { isInUrl });
 }
 
-/** Like `isSecretValue`, for an environment variable, whose value is always literal and never a placeholder. */
-export function isSecretVariable(name: string, value: string, { isInUrl = false } = {}): boolean {
-  if (findWebhookTokens(name, value).length > 0) return true;
-  if (value === "" || value === "***" || IS_SETTING.test(value) || !isSecretName(name)) return false;
+/** Like `isSecretValue`, for a value that is always literal and never a placeholder. */
+export function isNamedSecret(name: string, value: string, { isInUrl = false } = {}): boolean {
+  if (value === "" || value === "***" || IS_SETTING.test(value) || DUMMY_PATTERN.test(value) || !isSecretName(name))
+    return false;
   if (isKeyOfRedis(name, value)) return false;
   const isAmbiguous = /^key$/i.test(name) || (name === "token" && !isInUrl);
   return !isAmbiguous || /^[\w.+/=-]{16,}$/.test(value);
 }
+
+/** Matches the variables whose generated values are public, and that results need: a commit, a machine, or Holdfast's own run. */
+const PUBLIC_VARIABLE = /(^|_)(SHA1?|COMMIT|REVISION|HOSTNAME)(_(ID|HASH))?$|^HOLDFAST_/;
+
+/** The parts of a variable's value that are secret under any name, because they are long or look random. */
+export const findSecretParts = (name: string, value: string): string[] =>
+  PUBLIC_VARIABLE.test(name) ? [] : [...findGeneratedParts(value), ...findWebhookTokens(name, value)];
+
+/** Whether a value contains a placeholder or a reference, so that it cannot be replaced as a whole. */
+export const standsForSomething = (value: string): boolean => STANDS_FOR_SOMETHING.test(value);
 
 /** Returns the unguessable path segments of a webhook URL, which act as its credential. */
 export function findWebhookTokens(name: string, value: string): string[] {
@@ -76,7 +90,11 @@ interface Shape {
   suffix?: string;
 }
 
-const isLiteral = (_name: string, value: string): boolean => !STANDS_FOR_SOMETHING.test(value);
+const isLiteral = (_name: string, value: string): boolean =>
+  !STANDS_FOR_SOMETHING.test(value) && !DUMMY_PATTERN.test(value);
+
+const isGenerated = (name: string, value: string): boolean =>
+  isLiteral(name, value) && findSecretParts(name, value).length > 0;
 
 /** Unambiguous secret patterns, which are redacted in any text. */
 const ANYWHERE: readonly Shape[] = [
@@ -99,7 +117,8 @@ const ANYWHERE: readonly Shape[] = [
     // Matches `name=value` and `name: "value"`, as in a dump of a program's environment or settings.
     pattern: /\b(?<name>[\w-]{1,60})(?:=|\\?["']?[:=] ?\\?["'])(?<value>[^\s"'`\\&,;)]+)/g,
     isSecret: (name, value) =>
-      /secret|password|passwd|api.?key|(access|auth).?(key|token)/i.test(name) && isSecretValue(name, value),
+      /secret|password|passwd|api.?key|(access|auth).?key|(access|auth|api|refresh).?token/i.test(name) &&
+      isSecretValue(name, value),
   },
 ];
 
@@ -114,6 +133,9 @@ const IN_OPTIONS: readonly Shape[] = [
   { pattern: /\b(?<name>[\w-]{1,60})=(?:'(?<value>[^']+))/g, isSecret: isSecretValue },
   { pattern: /\b(?<name>[\w-]{1,60})=(?<value>[^\s"'&,;)]+)/g, isSecret: isSecretValue },
   { pattern: /(?<!\S)--(?<name>[\w-]+) +["']?(?<value>[^\s"'-][^\s"']*)/g, isSecret: isSecretValue },
+  // Matches a variable that a shell command sets, and a header that is no id.
+  { pattern: /(?<!\S)(?<name>[A-Z][A-Z\d_]*)=["']?(?<value>[^\s"';]+)/g, isSecret: isGenerated },
+  { pattern: /(?:^|["'])(?<name>\w+(?:-\w+)+)(?<!-id|-key): *(?<value>[^"']+)/gi, isSecret: isGenerated },
 ];
 
 /** The secrets in any text, such as the output of a program. */

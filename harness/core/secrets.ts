@@ -1,15 +1,19 @@
 // Secrets are registered on input and redacted on output: as `***` in reports, and as `{secret:NAME}` in replayable files.
 
+import { listRandomPieces, PIECE_LENGTH } from "./generated-text.ts";
 import {
+  DUMMY_PATTERN,
   decodePercents,
+  findSecretParts,
   findSecrets,
   findSecretsInOption,
-  findWebhookTokens,
+  isNamedSecret,
   isSecretName,
   isSecretValue,
-  isSecretVariable,
+  standsForSomething,
 } from "./secret-shapes.ts";
 import { redactObservedSecrets } from "./seen-secrets.ts";
+import { tryOr } from "./try-or.ts";
 import { replaceIdsWithWildcards } from "./words.ts";
 
 interface Secret {
@@ -25,6 +29,8 @@ interface Secret {
 
 /** The registered secrets by value, longest first, because one secret may contain another. */
 let secrets: Map<string, Secret> | undefined;
+/** Short pieces of the registered secrets, which reveal one that a program has cut short. */
+const randomPieces = new Set<string>();
 /** The real environment, captured before a simulation replaces `process.env`. */
 const inherited = process.env;
 
@@ -45,6 +51,7 @@ export const exportRegisteredSecrets = (): KnownSecrets => knownSecrets();
 
 export function importRegisteredSecrets(shared: KnownSecrets): void {
   secrets = new Map([...knownSecrets(), ...shared].sort(([a], [b]) => b.length - a.length));
+  for (const value of shared.keys()) for (const piece of listRandomPieces(value)) randomPieces.add(piece);
 }
 
 /**
@@ -53,19 +60,33 @@ export function importRegisteredSecrets(shared: KnownSecrets): void {
  */
 const SHORTEST_LINE = 16;
 
-/** Registers environment secrets for redaction: the values of variables with secret-like names, and passwords in URLs. */
+/** Registers the secrets among variables: long or random-looking values, values with a secret's name, and passwords in URLs. */
 export function registerEnvSecrets(variables: Readonly<Record<string, string | undefined>>): void {
   for (const [name, value = ""] of Object.entries(variables)) {
-    if (isSecretVariable(name, value)) {
+    if (isNamedSecret(name, value) || listSecretParts(name, value).length > 0) {
       registerSecret(value, name);
-      for (const line of value.split("\n")) if (line.length >= SHORTEST_LINE) registerSecret(line, name);
+      const lines = value.length > LONGEST_SPELLED ? [] : value.split("\n");
+      for (const line of lines) if (line.length >= SHORTEST_LINE) registerSecret(line, name);
     }
     const [, scheme, password] = /^([a-z+]+):\/\/[^\s/:@]*:(?!\d+\/)([^\s,]+)@/i.exec(value) ?? [];
-    if (password === undefined) continue;
+    if (password === undefined || DUMMY_PATTERN.test(password)) continue;
     // Redact both forms of the password: a program may print the URL, or the percent-decoded password.
     registerSecret(password, `${scheme} password`);
     registerSecret(decodePercents(password), `${scheme} password`);
   }
+}
+
+/** A build's id may also name the working folder. Redacting it would break every stored path. */
+const listSecretParts = (name: string, value: string): string[] =>
+  findSecretParts(name, value).filter((part) => !tryOr(() => process.cwd(), "").includes(part));
+
+/** A pattern for every spelling of a longer secret would be too large to compile. Its random pieces are still found. */
+const LONGEST_SPELLED = 4_000;
+
+function spell(value: string): string {
+  const characters = [...value];
+  if (characters.length <= LONGEST_SPELLED) return characters.map(spellings).join("");
+  return `${escaped(characters.slice(0, LONGEST_SPELLED).join(""))}[^]{${characters.length - LONGEST_SPELLED}}`;
 }
 
 const VARIABLE_NAME = /^[A-Z][A-Z\d_]*$/;
@@ -85,11 +106,12 @@ export function registerSecret(value: string | undefined, name = "password", lab
   if (labels.size > 0 && name !== variable && VARIABLE_NAME.test(name) && !isCopy)
     aliases.set(name, freeVariable(name, value));
   labels.add(label);
-  const spelled = [...value].map(spellings).join("");
+  const spelled = spell(value);
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
   importRegisteredSecrets(new Map([[value, { variable, aliases, labels, pattern }]]));
-  // Also register a webhook's path tokens, because reports show request paths without the rest of the URL.
-  for (const token of findWebhookTokens(name, value)) registerSecret(token, `${name} token`);
+  if (value.length > LONGEST_SPELLED) return;
+  // Also register the random parts, because reports show a request's path without the rest of its URL.
+  for (const part of listSecretParts(name, value)) if (!knownSecrets().has(part)) registerSecret(part, `${name} token`);
   // Also register each cookie's value, because a program may print cookies individually.
   const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
   for (const [, cookie = "", part] of cookies) registerSecret(part, `${cookie} cookie`, cookie);
@@ -119,10 +141,13 @@ export function registerArgumentSecrets(words: readonly string[], option?: strin
     const flag = option ?? flagBefore(words, index) ?? "";
     // Take everything after `=` as the value, because a secret may contain any character.
     const [, name = flag, value = word] = (flag === "env" ? /^(\w+)=(.*)$/s : /^--([\w-]+)=(.*)$/s).exec(word) ?? [];
-    if (isSecretValue(name, value)) registerSecret(value, name);
-    else
+    const parts = flag === "env" ? listSecretParts(name, value) : [];
+    if (isSecretValue(name, value) || (parts.length > 0 && !standsForSomething(value))) registerSecret(value, name);
+    else {
+      for (const part of parts) registerSecret(part, `${name} token`);
       for (const { start, end, name, label } of findSecretsInOption(word))
         registerSecret(word.slice(start, end), name, label);
+    }
   });
 }
 
@@ -183,7 +208,19 @@ export function redactSecretPatterns(text: string): string {
 export const redactSecrets = (text: string): string => blankAll(text);
 
 const blankAll = (text: string, label?: string): string =>
-  redactSecretPatterns(redactObservedSecrets(replaceKnown(text, blank, label), BLANK));
+  redactSecretPatterns(redactObservedSecrets(blankPieces(replaceKnown(text, blank, label)), BLANK));
+
+const WORD_WITH_PIECE = new RegExp(`[\\w-]{${PIECE_LENGTH},}`, "g");
+
+/** Redacts each word that contains a piece of a registered secret. */
+function blankPieces(text: string): string {
+  if (randomPieces.size === 0) return text;
+  return text.replace(WORD_WITH_PIECE, (word) => {
+    for (let at = 0; at + PIECE_LENGTH <= word.length; at++)
+      if (randomPieces.has(word.slice(at, at + PIECE_LENGTH))) return BLANK;
+    return word;
+  });
+}
 
 /** Redacts secrets, then truncates. In the opposite order, a truncated secret would not be recognized. */
 export function redactAndTruncate(whole: string, most: number): string {

@@ -1,6 +1,6 @@
-// Redacts credentials observed in a scenario's HTTP traffic. Every schedule may create new ones, so they are indexed by prefix
+// Redacts credentials observed in a program's HTTP traffic and data. Every schedule may create new ones, so they are indexed by prefix
 // instead of having a regular expression each. They need no environment variables, because a replay recreates them.
-import { decodePercents, isSecretValue } from "./secret-shapes.ts";
+import { decodePercents, isSecretValue, mayNameRedisKey } from "./secret-shapes.ts";
 
 /**
  * Secrets seen in HTTP traffic are indexed by a prefix of this length. Shorter values are not redacted, because they could match
@@ -54,6 +54,19 @@ export function registerBodySecrets(body: unknown): void {
     if (typeof value !== "string") registerBodySecrets(value);
     else if (isSecretValue(name, value)) keepSpellings(value);
   }
+}
+
+/**
+ * Registers the values of columns and fields such as `api_token` for redaction, and returns the data. Stored keys, such as
+ * `order_key`, identify rows, so they stay visible.
+ */
+export function registerDataSecrets<Data>(data: Data): Data {
+  if (typeof data !== "object" || data === null) return data;
+  for (const [name, value] of Object.entries(data)) {
+    if (typeof value !== "string") registerDataSecrets(value);
+    else if (value.length >= START_LENGTH && isSecretValue(name, value) && !mayNameRedisKey(name)) keepSpellings(value);
+  }
+  return data;
 }
 
 const keepSpellings = (value: string): void =>

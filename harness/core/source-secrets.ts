@@ -1,5 +1,6 @@
 // Redacts credentials that are written into source code. A literal is a credential if its name says so, or if it looks randomly
-// generated. The second rule needs no list of providers, but applies only to source code: in a run's data it would hide ids and tokens.
+// generated.
+import { hasNoWords, looksGenerated } from "./generated-text.ts";
 import { isSecretName, mayNameRedisKey } from "./secret-shapes.ts";
 import { redactSecrets } from "./secrets.ts";
 
@@ -31,28 +32,6 @@ const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
 const BASE64_LITERAL = /(?<=["'`])[A-Za-z\d+/]{32,}=*(?=["'`])/g;
 /** Matches a possible token with its prefix, such as `sk_live_…`, but not the name of a function that is called. */
 const TOKEN = /(?<![\w-])[\w-]{16,}(?![\w(-])/g;
-const UUID = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/i;
-const MIN_RANDOM_LENGTH = 16;
-/** The words of an identifier average more letters than this. Random letters and digits change their case or kind more often. */
-const MIN_MEAN_WORD_LENGTH = 3.5;
-
-function hasNoWords(text: string): boolean {
-  const words = text.match(/[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+/g) ?? [];
-  return words.join("").length < MIN_MEAN_WORD_LENGTH * words.length;
-}
-
-/** Whether text is an identifier in camel case, whose words may be short: `isIdInUseByMyJob` or `convertV1ToV2`. */
-const isCamelCase = (text: string): boolean => /^[a-z]*([A-Z][a-z]+|V\d)+([A-Z]{1,4}|\d+)?$/.test(text);
-
-/** Whether text mixes letters with several numbers, as hexadecimal does, or mixes both cases without forming words. */
-const isRandom = (text: string): boolean =>
-  text.length >= MIN_RANDOM_LENGTH &&
-  !isCamelCase(text) &&
-  (/\d[a-z]+\d/i.test(text) || (/[a-z]/.test(text) && /[A-Z]/.test(text) && hasNoWords(text)));
-
-/** Whether a token is a UUID, has a random part after a prefix, or is base64url, whose `_` and `-` can be anywhere. */
-const looksGenerated = (token: string): boolean =>
-  UUID.test(token) || token.split(/[_-]/).some(isRandom) || (/[a-z][A-Z]{2}/.test(token) && isRandom(token));
 
 /** Replaces the secrets in one line of source code, in any language, with `***`. */
 export function redactSourceLine(line: string): string {

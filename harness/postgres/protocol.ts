@@ -154,12 +154,20 @@ export function changeBoundValue(bind: Buffer, index: number, text: string): Buf
 }
 
 /** Reads each column's type OID from a RowDescription message. */
-export function readColumnTypes(description: Buffer): number[] {
+export function readColumns(description: Buffer): Column[] {
   let at = 7;
   return Array.from({ length: description.readUInt16BE(5) }, () => {
-    at = description.indexOf(0, at) + 19;
-    return description.readUInt32BE(at - 12);
+    const end = description.indexOf(0, at);
+    const name = description.toString("utf8", at, end);
+    at = end + 19;
+    return { name, type: description.readUInt32BE(at - 12) };
   });
+}
+
+export interface Column {
+  name: string;
+  /** The type's OID. */
+  type: number;
 }
 
 /** Rewrites the SQL of a Query or Parse message. Other messages are returned unchanged. */

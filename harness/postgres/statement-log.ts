@@ -1,9 +1,10 @@
 import { createHash } from "node:crypto";
 import { getOrCompute } from "../core/remembered.ts";
 import { redactAndTruncate } from "../core/secrets.ts";
+import { registerDataSecrets } from "../core/seen-secrets.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
 import { type Batch, ReplySplitter } from "./batches.ts";
-import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
+import { type Column, readBoundValues, readColumns, readField, readTexts, readType, readValues } from "./protocol.ts";
 import { READ_CHARACTERS, STRING, withoutComments } from "./sql-text.ts";
 
 const simplify = (sql: string): string =>
@@ -55,14 +56,14 @@ const showValue = (value: string | null, most: number): string =>
   value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : redactAndTruncate(value, most);
 
 /** Summarizes a reply as its error, its first row, or its command tag. */
-function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []): string {
+function showReply(reply: readonly Buffer[], columns: readonly Column[] = []): string {
   const ofType = (type: string) => reply.filter((message) => readType(message) === type);
   const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
   if (error) return redactAndTruncate(`${readField(error, "C")} ${readField(error, "M")}`, 60);
   if (!row) return tag ? readTexts(tag)[0]!.replace(/^SELECT 0$/, "no rows") : "";
-  const values = readValues(row, undefined, (bytes, at) => decodeValue(bytes, columnTypes[at])).map((value, at) =>
-    OID_TYPES.has(columnTypes[at]!) ? "an OID" : showValue(value, 40),
-  );
+  const cells = readValues(row, undefined, (bytes, at) => decodeValue(bytes, columns[at]?.type));
+  registerDataSecrets(Object.fromEntries(columns.map(({ name }, at) => [name, cells[at]])));
+  const values = cells.map((value, at) => (isOid(columns[at]) ? "an OID" : showValue(value, 40)));
   return `(${redactAndTruncate(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
 }
 
@@ -80,6 +81,7 @@ function decodeBinary(bytes: Buffer, type = 0): string {
 
 /** The type OIDs of oid and oid[]. Their values are hidden, because a table gets a different OID each time that a schedule creates it. */
 const OID_TYPES = new Set([26, 1028]);
+const isOid = (column: Column | undefined): boolean => column !== undefined && OID_TYPES.has(column.type);
 
 export type Recorder = (kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry;
 
@@ -87,7 +89,7 @@ export type Recorder = (kind: TimelineEntry["kind"], text: string, whole?: strin
 export class StatementLog {
   private readonly record: Recorder;
   private readonly replies: ReplySplitter;
-  private columnTypes: number[] = [];
+  private columns: Column[] = [];
 
   constructor(record: Recorder) {
     this.record = record;
@@ -106,8 +108,7 @@ export class StatementLog {
       sql && this.record("command", showStatement(sql, bind ? readBoundValues(bind, decode) : []), sql + toText(bind));
     this.replies.expect(batch, (messages) => {
       const whole = messages.map((message) => this.toComparable(message)).join();
-      if (entry)
-        Object.assign(this.record("reply", entry.text, whole), { reply: showReply(messages, this.columnTypes) });
+      if (entry) Object.assign(this.record("reply", entry.text, whole), { reply: showReply(messages, this.columns) });
     });
   }
 
@@ -123,10 +124,10 @@ export class StatementLog {
   /** Returns the parts of a server message that must be identical when a schedule is replayed. */
   private toComparable(message: Buffer): string {
     const type = readType(message);
-    if (type === "T") this.columnTypes = readColumnTypes(message);
+    if (type === "T") this.columns = readColumns(message);
     if (type === "T" || type === "t") return type;
-    if (type !== "D" || !this.columnTypes.some((oid) => OID_TYPES.has(oid))) return toText(message);
-    return JSON.stringify(readValues(message).filter((_, column) => !OID_TYPES.has(this.columnTypes[column]!)));
+    if (type !== "D" || !this.columns.some(isOid)) return toText(message);
+    return JSON.stringify(readValues(message).filter((_, column) => !isOid(this.columns[column])));
   }
 }
 

@@ -7,6 +7,7 @@ export const histogramLog = {
   name: "hlog",
   summary: "The latencies of a lock run as an HdrHistogram log, for plotting tools",
   file: "latencies.hlog",
+  signature: "#[Histogram log format version 1.3]\n#[StartTime: ",
   write: writeHistogramLog,
 } as const;
 

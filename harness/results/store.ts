@@ -1,6 +1,17 @@
 import { createHash, randomBytes } from "node:crypto";
-import { closeSync, fsyncSync, openSync, readlinkSync, renameSync, rmSync, symlinkSync } from "node:fs";
-import { join, resolve } from "node:path";
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  lstatSync,
+  openSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { basename, join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { redactSecretsIn, withSecretPlaceholders, withSecretPlaceholdersInText } from "../core/secrets.ts";
 import {
@@ -16,6 +27,8 @@ import { withRelativeModulePaths } from "./module-paths.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
 import { suggestRunFolder } from "./stored-document.ts";
 
+const DEFAULT_RESULTS_FOLDER = "harness-results";
+export const GITIGNORE_FILE = ".gitignore";
 export const PLAN_FILE = "plan.json";
 export const RESULT_FILE = "result.json";
 /** The name of the plan file that reproduces a lock defect. Defects are numbered from 1. */
@@ -59,7 +72,9 @@ export function createRunFolder({
   const id = `${kind}-${time}-${randomBytes(3).toString("hex")}`;
   const path = join(resolve(out), id);
   try {
+    const isOwnFolder = !existsSync(out) || basename(resolve(out)) === DEFAULT_RESULTS_FOLDER || isHiddenFromGit(out);
     makeFolders(path);
+    hideFromGit(isOwnFolder ? out : path);
     writeAtomically(join(path, ".writable"), " ".repeat(4_096));
     rmSync(join(path, ".writable"));
   } catch (error) {
@@ -72,6 +87,17 @@ export function createRunFolder({
   }
   return runFolder(path, id, pointLatestTo(resolve(out), id), project);
 }
+
+const GITIGNORE_TEXT = "# Written by Holdfast. Results can contain your program's data.\n*\n";
+
+/** Keeps a folder of results out of commits. It also marks the folder as Holdfast's own. */
+export function hideFromGit(folder: string): void {
+  const file = join(folder, GITIGNORE_FILE);
+  if (!existsSync(file)) writeFileSync(file, GITIGNORE_TEXT);
+}
+
+export const isHiddenFromGit = (folder: string): boolean =>
+  tryOr(() => readTextFile(join(folder, GITIGNORE_FILE)) === GITIGNORE_TEXT, false);
 
 export function openRunFolder(path: string, id: string): RunFolder {
   return runFolder(path, id, { point: () => {}, pointBack: () => {} });
@@ -155,6 +181,8 @@ interface LatestLink {
   pointBack(): void;
 }
 
+const RUN_ID = /^[a-z]+-\d{8}T\d{6}Z-[\da-f]{6}$/;
+
 /** Manages the `latest` symlink. Failures are ignored, because runs do not depend on the link. */
 function pointLatestTo(out: string, id: string): LatestLink {
   const link = join(out, "latest");
@@ -174,7 +202,8 @@ function pointLatestTo(out: string, id: string): LatestLink {
       if (pointed) return;
       pointed = true;
       before = targetOf(link);
-      pointTo(id);
+      const isUsersOwn = tryOr(() => lstatSync(link), undefined) !== undefined && !RUN_ID.test(before ?? "");
+      if (!isUsersOwn) pointTo(id);
     },
     pointBack() {
       if (!pointed || targetOf(link) !== id) return;

@@ -213,7 +213,7 @@ ${sections.map(({ id, content }) => html`<section id="${id}" aria-labelledby="${
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="referrer" content="no-referrer">
 <meta name="color-scheme" content="light dark">
-<meta name="generator" content="holdfast">
+${trustedHtml(GENERATOR_TAG)}
 <link rel="icon" href="data:,">
 <title>${page.title}</title>
 <style>${trustedHtml(style)}</style>
@@ -244,6 +244,9 @@ export const htmlReporter: BuiltInReporter = {
 };
 
 const pageOf = (result: Result): string => renderDocument(result, buildReportDocument(result));
+
+/** Marks a page as Holdfast's own. */
+export const GENERATOR_TAG = '<meta name="generator" content="holdfast">';
 
 /** Several reports in one file: a common verdict, and below it each report, folded. */
 export function renderBundleHtml(results: readonly Result[]): string {

@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { lockResult } from "../fixtures/results/lock-result.ts";
 import { matrixResult } from "../fixtures/results/matrix-result.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 import { shareCommand } from "../support/shared-command.ts";
 
 const { folder, run: harness } = shareCommand();
@@ -184,4 +185,26 @@ describe("harness replay", () => {
     expect(stderr).toContain("The plan's lock my-lock was at");
     expect(exitCode).toBe(64);
   });
+});
+
+test("output options leave the user's own files alone", async () => {
+  const cwd = folderForTest();
+  const files = ["reports/latest", "history.csv", "index.html", "journal.txt"];
+  mkdirSync(join(cwd, "reports"));
+  for (const file of files) writeFileSync(join(cwd, file), "mine");
+  const run = (line: string) => startHarness(line.split(" "), cwd);
+  const { id } = JSON.parse((await run("lock --virtual --faults none --duration 2s --out reports --json")).stdout);
+  for (const line of [
+    `export reports/${id} --to .`,
+    `report reports/${id} --bundle index.html`,
+    "converge --journal journal.txt",
+  ])
+    expect(await run(line)).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("did not write it") });
+  expect(files.map((file) => readFileSync(join(cwd, file), "utf8"))).toEqual(files.map(() => "mine"));
+  expect(readdirSync(join(cwd, "reports")).sort()).toEqual(["latest", id]);
+  for (const line of [
+    `export reports/${id} --to new --format csv,json,jepsen,binary,hlog`,
+    `report reports/${id} --bundle all.html`,
+  ])
+    for (const _ of ["first", "again"]) expect((await run(line)).exitCode).toBe(0);
 });

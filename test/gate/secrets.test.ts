@@ -1,6 +1,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { execa } from "execa";
+import { globSync } from "tinyglobby";
 import { expect, test } from "vitest";
+import { INVENTED_SECRETS } from "../fixtures/invented-secrets.ts";
 import { latestRun, startHarness } from "../support/run-harness.ts";
 import { project, simulationOf } from "../support/simulations/project.ts";
 
@@ -65,4 +68,52 @@ assert.ok(charges <= 1);`,
   expect(run.stdout).toContain("pay.example/charge?api_key=***");
   expect(everything(cwd, run)).not.toContain("SEKRET");
   expect((await startHarness(["replay", join(latestRun(cwd), "counterexample.json")], cwd)).exitCode).toBe(1);
+});
+
+test("no secret under an ordinary name reaches a result or the workflow", async () => {
+  const lines = INVENTED_SECRETS.map(([name, value]) => `${name}=${value}`);
+  const cwd = project({
+    ".env": lines
+      .filter((_, index) => index % 2 === 0)
+      .map((line) => `${line.replace("=", "='")}'`)
+      .join("\n"),
+    "server.mjs": `import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { Redis } from "ioredis";
+const redis = new Redis(process.env.REDIS_URL);
+createServer(async ({ url }, response) => {
+  console.log(process.env, readFileSync(".env", "utf8"));
+  await redis.set("last", process.env.STRIPE_SK);
+  console.log("did", url);
+  if (url === "/order-2") console.log("did", url);
+  response.end();
+}).listen(process.env.PORT);`,
+  });
+  await execa("git", ["init"], { cwd });
+  const env = lines.filter((_, index) => index % 2 === 1).flatMap((line) => ["--env", line]);
+  const work = [
+    "--workers",
+    "1",
+    "--jobs",
+    "2",
+    "--faults",
+    "none",
+    "--request",
+    "POST /order-{id}",
+    "--effect",
+    "did (\\S+)",
+  ];
+  const run = await startHarness(
+    ["app", ...work, ...env, "--show-output", ...reporters, "--", "node", "server.mjs"],
+    cwd,
+  );
+  expect(run.exitCode, run.stdout).toBe(1);
+  expect(run.stdout).toContain("/order-2");
+  const init = await startHarness(["init", "--ci"], cwd);
+  expect(init.exitCode, init.stderr).toBe(0);
+  const [workflow] = globSync(".github/workflows/*", { cwd, absolute: true }).map((file) => readFileSync(file, "utf8"));
+  expect(workflow).toContain("secrets.STRIPE_SK");
+  const output = [everything(cwd, run), init.stdout, workflow].join("\n");
+  expect(INVENTED_SECRETS.filter(([, , secret]) => output.includes(secret.slice(-10)))).toEqual([]);
+  expect((await execa("git", ["status", "--short", "-uall", "harness-results"], { cwd })).stdout).toBe("");
 });

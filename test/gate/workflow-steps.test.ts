@@ -57,22 +57,6 @@ test.each([
 );
 
 test.each([
-  ["", "harness-results/\n"],
-  ["dist\r\n.env", "dist\r\n.env\r\nharness-results/\r\n"],
-  ["dist\r\n\r\n", "dist\r\n\r\nharness-results/\r\n"],
-  ["/harness-*\n", "/harness-*\n"],
-])(
-  "harness init makes .gitignore cover its results, and keeps the line endings (%j becomes %j)",
-  async (before, after) => {
-    const cwd = folderForTest();
-    await execa("git", ["init"], { cwd });
-    writeFileSync(join(cwd, ".gitignore"), before);
-    await startHarness(["init"], cwd);
-    expect(readFileSync(join(cwd, ".gitignore"), "utf8")).toBe(after);
-  },
-);
-
-test.each([
   [0, 0],
   [1, 1],
   [2, 0],

@@ -58,6 +58,6 @@ describe("harness lock --toxiproxy", () => {
     expect({ exitCode, stderr }).toEqual({ exitCode: 69, stderr: expect.stringMatching(/No Toxiproxy answers at/) });
     // A run that never started prints no report and leaves no files.
     expect(stdout).toBe("");
-    expect(readdirSync(join(cwd, "harness-results"))).toEqual([]);
+    expect(readdirSync(join(cwd, "harness-results"))).toEqual([".gitignore"]);
   });
 });

@@ -6,6 +6,7 @@ import { findRunFolder } from "../../commands/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
+import { refuseForeignFile } from "../../core/own-file.ts";
 import { makeFolders } from "../../core/storage-error.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import type { WholeHistory } from "../../history/export/binary.ts";
@@ -54,11 +55,13 @@ export const command = defineCommand({
       return format;
     });
     const folder = findRunFolder(named, { cwd: io.cwd, out: values.out });
+    const target = resolve(io.cwd, values.to ?? folder);
+    for (const { file, signature } of wanted) refuseForeignFile(join(target, file), signature, "--to");
     let history: WholeHistory | undefined;
     for (const format of wanted) {
       if (isOfHistory(format)) history ??= await readWholeHistory(folder, io);
       const content = isOfHistory(format) ? format.write(history!) : format.write(readLockResult(folder));
-      const file = join(resolve(io.cwd, values.to ?? folder), format.file);
+      const file = join(target, format.file);
       try {
         makeFolders(dirname(file));
         writeFileSync(file, content);

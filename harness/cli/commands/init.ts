@@ -7,11 +7,9 @@ import { dependsOn, readManifest } from "../../commands/manifest.ts";
 import { builtInSimulationFolder } from "../../commands/simulation/find.ts";
 import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../../commands/templates/scenario.ts";
 import { type Template, templates } from "../../commands/templates/templates.ts";
-import { tryRunGit } from "../../commands/version.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isSetByUser, option, shellQuote, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
-import { tryOr } from "../../core/try-or.ts";
 import { languageBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
 
@@ -69,7 +67,6 @@ export const command = defineCommand({
       io.stdout(`wrote  ${path}: ${does}\n`);
       for (const note of notes) io.stdout(`${note}\n`);
     }
-    if (ignoreResultsFolder(folder)) io.stdout(`added  ${RESULTS_PATTERN} to .gitignore\n`);
     for (const [name, source] of Object.entries({
       holdfast: HOLDFAST_SOURCE,
       ioredis: "ioredis",
@@ -179,26 +176,10 @@ export function filesFor(application: string | undefined): readonly Template[] {
   return templates.map((file) => ({ ...file, contents: file.contents.replace(before, () => step + before) }));
 }
 
-const RESULTS_PATTERN = "harness-results/";
-
-/** Makes git ignore the results folder. Returns false if there is no repository, or if git already ignores that folder. */
-function ignoreResultsFolder(folder: string): boolean {
-  if (
-    !tryRunGit(folder, "rev-parse", "--git-dir") ||
-    tryRunGit(folder, "check-ignore", "--no-index", `${RESULTS_PATTERN}latest`)
-  )
-    return false;
-  const file = join(folder, ".gitignore");
-  const text = tryOr(() => readFileSync(file, "utf8"), "");
-  const newline = text.includes("\r\n") ? "\r\n" : "\n";
-  write(file, `${/[^\n]$/.test(text) ? newline : ""}${RESULTS_PATTERN}${newline}`, "a");
-  return true;
-}
-
-function write(file: string, contents: string, flag: "w" | "a" = "w"): void {
+function write(file: string, contents: string): void {
   try {
     mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, contents, { flag });
+    writeFileSync(file, contents);
   } catch (error) {
     throw new UsageError(`${file} cannot be written: ${messageOf(error)}`, { code: "UNWRITABLE", cause: error });
   }

@@ -1,12 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
-import { renderBundleHtml } from "../../../reports/html/page.ts";
+import { GENERATOR_TAG, renderBundleHtml } from "../../../reports/html/page.ts";
 import { storedRunOptions } from "../../commands/config/common-options.ts";
 import { baseFolderOfOption } from "../../commands/config/config-file.ts";
 import { loadReporters, REPORT_FAILED_EXIT_CODE, runReporters } from "../../commands/reporters.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
 import { option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
+import { refuseForeignFile } from "../../core/own-file.ts";
 import { withRecordedDuration } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
@@ -39,6 +40,7 @@ export const command = defineCommand({
     const results = await Promise.all(folders.map((folder) => withRecordedDuration(readResult(folder), folder)));
     if (values.bundle !== undefined) {
       const path = resolve(io.cwd, values.bundle);
+      refuseForeignFile(path, GENERATOR_TAG, "--bundle");
       try {
         writeFileSync(path, renderBundleHtml(results));
       } catch (error) {

@@ -3,10 +3,8 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
-
 import { chooseAppRunMode } from "../../commands/app/modes.ts";
 import { appOptionTable } from "../../commands/app/request.ts";
-
 import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { findNewestRun } from "../../commands/stored-run.ts";
@@ -14,6 +12,7 @@ import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
+import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { realRunOnlyOptions } from "../../lock/options.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
@@ -139,6 +138,9 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
   const plan = path === undefined ? undefined : readAppPlan(path);
   if (!plan?.given) return undefined;
   const { options, command } = plan.given;
+  // A stored plan may hold a secret that its run did not recognize.
+  for (const [key, texts] of Object.entries(options)) registerArgumentSecrets(texts, key);
+  registerArgumentSecrets(command);
   const quote = (words: readonly string[]) => shellCommand(words.map((word) => word.replaceAll(`${cwd}/`, "./")));
   const app = (isVirtual: boolean, omitted: readonly string[], ...more: string[]) => {
     const flags = Object.entries(appOptionTable)

@@ -1,7 +1,7 @@
 import { existsSync, renameSync, rmSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
-import type { RunFolder } from "../../results/store.ts";
+import { hideFromGit, isHiddenFromGit, type RunFolder } from "../../results/store.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
 export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
@@ -13,9 +13,12 @@ export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: 
 }
 
 function moveOutput(folder: string, subfolder: string): string | undefined {
-  const [from, to] = [join(folder, subfolder, "output"), join(dirname(folder), "failed-start")];
+  const [from, usual] = [join(folder, subfolder, "output"), join(dirname(folder), "failed-start")];
   if (!existsSync(from)) return undefined;
+  // The user may have a folder of that name.
+  const to = !existsSync(usual) || isHiddenFromGit(usual) ? usual : `${usual}-${basename(folder)}`;
   try {
+    hideFromGit(from);
     rmSync(to, { recursive: true, force: true });
     renameSync(from, to);
     return to;

@@ -15,6 +15,7 @@ import {
 } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
+import { refuseForeignFile } from "../../core/own-file.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
@@ -71,6 +72,7 @@ export async function makeConvergeRequest(
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = resolveOptionPath(values.emitTest, origins.emitTest, context);
   checkTestFileCreatable(emitTest);
+  if (plan.journal !== undefined) refuseForeignFile(plan.journal, '{"index":', "--journal");
   const isDefaultRun =
     origins.crdt?.kind === "default" && !values.zoo && !values.exhaustive && !shard && index === undefined;
   return {

@@ -9,7 +9,7 @@ export interface WholeHistory {
   events: readonly HistoryEvent[];
 }
 
-const MAGIC = "HFB1";
+export const MAGIC = "HFB1";
 const INTEGERS = ["round", "worker", "incarnation", "attempt", "fencingToken"] as const;
 const DOUBLES = ["wallMs", "validUntilMs"] as const;
 const STRINGS = ["arm", "op", "phase", "execution", "key", "job", "token", "outcome", "error"] as const;

@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { encodeHistory, type WholeHistory } from "./binary.ts";
+import { encodeHistory, MAGIC, type WholeHistory } from "./binary.ts";
 
 const COLUMNS = [
   "atNs",
@@ -27,6 +27,7 @@ export const csvExportFormat: ExportFormat = {
   name: "csv",
   summary: "One row per event, for spreadsheets, DuckDB and data frames",
   file: "history.csv",
+  signature: COLUMNS.slice(0, 5).join(","),
   write({ events }) {
     const rows = events.map((event) => COLUMNS.map((column) => formatCsvField(event[column])).join(","));
     return `${[COLUMNS.join(","), ...rows].join("\r\n")}\r\n`;
@@ -45,6 +46,7 @@ export const jsonExportFormat: ExportFormat = {
   name: "json",
   summary: "One JSON document: the header and a list of events",
   file: "history.json",
+  signature: '{"header":',
   write: ({ header, events }) => `${JSON.stringify({ header: header ?? null, events })}\n`,
 };
 
@@ -59,6 +61,7 @@ export const jepsenExportFormat: ExportFormat = {
   name: "jepsen",
   summary: "The lock operations as Jepsen's EDN, for Knossos and other checkers",
   file: "history.edn",
+  signature: "{:index 0, :time ",
   write({ events }) {
     const processes = new Map<string, number>();
     const lines = events.filter(isOperation).map((event, index) => {
@@ -105,6 +108,7 @@ export const binaryExportFormat: ExportFormat = {
   summary:
     "A compact binary format, a tenth of the size of history.ndjson; harness check and harness export read it if that file is missing",
   file: "history.hfb",
+  signature: MAGIC,
   write: encodeHistory,
 };
 
@@ -123,5 +127,7 @@ export interface ExportFormat {
   summary: string;
   /** The name of the exported file, which is written next to the history. */
   file: string;
+  /** The start of every such file, by which an earlier export is told from a user's file. */
+  signature: string;
   write(history: WholeHistory): string | Uint8Array;
 }

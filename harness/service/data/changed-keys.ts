@@ -2,6 +2,7 @@
 
 import type { Redis } from "ioredis";
 import { groupBy } from "../../core/collections.ts";
+import { registerDataSecrets } from "../../core/seen-secrets.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { shareAnyResource, toKeyId } from "./access.ts";
 import { parseBody, type Tables, toKeyTableName } from "./outcome.ts";
@@ -26,7 +27,7 @@ export async function readChangedKeys(
   for (const [db, copies] of groupBy(changed, ({ db }) => db)) {
     await redis.select(db);
     const rows = await Promise.all(
-      copies.map(async ({ key }) => ({ key: String(key), value: await readValue(redis, key) })),
+      copies.map(async ({ key }) => ({ key: String(key), value: registerDataSecrets(await readValue(redis, key)) })),
     );
     for (const row of rows) {
       const name = toKeyTableName(row.key);

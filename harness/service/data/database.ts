@@ -1,5 +1,6 @@
 // Reads the schema and rows of the user's PostgreSQL tables, in both real and virtual time.
 import type pg from "pg";
+import { registerDataSecrets } from "../../core/seen-secrets.ts";
 import { IN_USER_SCHEMA, readChanges } from "../../postgres/journal.ts";
 import { parseJsonLossless } from "./exact-json.ts";
 import type { Catalog, Row, Table, Tables } from "./outcome.ts";
@@ -75,7 +76,11 @@ export async function readWholeTables(client: Client, listed: readonly TableSche
   return Object.fromEntries(
     lines.map(({ index, rows }): [string, Table] => [
       unquoteIdentifier(listed[index]!.name),
-      { source: "rows", rows: parseJsonLossless(rows ?? "[]") as Row[], ...pickTableMetadata(listed[index]!) },
+      {
+        source: "rows",
+        rows: registerDataSecrets(parseJsonLossless(rows ?? "[]")) as Row[],
+        ...pickTableMetadata(listed[index]!),
+      },
     ]),
   );
 }
@@ -85,7 +90,7 @@ export async function readChangedRows(client: Client, listed: readonly TableSche
   const changes = await client.query<{ name: string; row: string; n: number }>(readChanges(own));
   const tables: Tables = {};
   for (const { name, row: text, n } of changes.rows) {
-    const row = parseJsonLossless(text) as Row;
+    const row = registerDataSecrets(parseJsonLossless(text)) as Row;
     if (!Object.hasOwn(tables, unquoteIdentifier(name))) {
       const known = listed.find((table) => table.name === name);
       tables[unquoteIdentifier(name)] = {

@@ -1,6 +1,7 @@
 // Names the calls that stubs receive, and reads their content.
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import { normalizeUrlPath } from "../../core/secrets.ts";
+import { registerDataSecrets } from "../../core/seen-secrets.ts";
 import { parseBody, type Row } from "../data/outcome.ts";
 
 export const isMail = ({ method }: ReceivedCall): boolean => method === "MAIL";
@@ -33,8 +34,8 @@ function readForm(text: string): Row {
 export function readBody({ headers, body }: ReceivedCall): unknown {
   const type = headers["content-type"] ?? "";
   const boundary = /boundary="?([^";]+)/.exec(type)?.[1];
-  if (type.includes("x-www-form-urlencoded")) return readForm(body);
-  return parseBody(boundary ? body.replaceAll(boundary, "") : body);
+  if (type.includes("x-www-form-urlencoded")) return registerDataSecrets(readForm(body));
+  return registerDataSecrets(parseBody(boundary ? body.replaceAll(boundary, "") : body));
 }
 
 /** The top-level fields of a JSON or form body. */

@@ -1,5 +1,7 @@
 import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { INVENTED_SECRETS } from "../../../fixtures/invented-secrets.ts";
 
 // Detected secrets are kept in module state, so each test imports fresh copies of these modules.
 let secrets: typeof import("../../../../harness/core/secrets.ts");
@@ -15,7 +17,7 @@ afterEach(() => vi.unstubAllEnvs());
 
 test.each([
   [["--header", "Authorization: Bearer s3kret"], '--header "Authorization: Bearer $AUTHORIZATION"'],
-  [["--header", "Authorization: Bearer test"], '--header "Authorization: Bearer $AUTHORIZATION"'],
+  [["--header", "Authorization: Bearer word"], '--header "Authorization: Bearer $AUTHORIZATION"'],
   [["--header", "X-Api-Key: s3kret"], '--header "X-Api-Key: $X_API_KEY"'],
   [["--header", "Cookie: a=s3kret; b=2"], '--header "Cookie: $COOKIE"'],
   [["--env", "STRIPE_KEY=s3kret"], '--env "STRIPE_KEY=$STRIPE_KEY"'],
@@ -32,6 +34,10 @@ test.each([
   [["--start", "PGPASSWORD=s3kret psql"], '--start "PGPASSWORD=$PGPASSWORD psql"'],
   [["--start", "curl -H 'X-Auth-Token: s3kret' x"], `--start "curl -H 'X-Auth-Token: $X_AUTH_TOKEN' x"`],
   [["--check", "check --password s3kret -v"], '--check "check --password $PASSWORD -v"'],
+  [["--env", "NOTIFY=https://n.example/7f3a9c1e5b2d8f406a1c"], '--env "NOTIFY=$NOTIFY"'],
+  [["--env", "NOTIFY={effects}/7f3a9c1e5b2d8f406a1c"], '--env "NOTIFY={effects}/$NOTIFY_TOKEN"'],
+  [["--start", "MAIL=7f3a9c1e5b2d8f406a1c node add.js"], '--start "MAIL=$MAIL node add.js"'],
+  [["--header", "X-Shop: 7f3a9c1e5b2d8f406a1c"], '--header "X-Shop: $X_SHOP"'],
   [["--lock", "./a.ts(apiKey=s3kret, n=2)"], '--lock "./a.ts(apiKey=$API_KEY, n=2)"'],
 ])("a printed command replaces its secret with an environment variable: %j", (words, again) => {
   secrets.registerArgumentSecrets(words);
@@ -42,6 +48,8 @@ test.each([
 test.each([
   [["--header", "Idempotency-Key: order-7"]],
   [["--header", "X-Api-Key: customer-{id}"]],
+  [["--header", "Authorization: Bearer test"]],
+  [["--env", "STRIPE_KEY=sk_test_dummy"]],
   [["--env", "CACHE_KEY=orders:v1"]],
   [["--env", "LEADER_KEY=leader:main"]],
   [["--env", "USE_AUTH=disabled"]],
@@ -86,7 +94,7 @@ test("an environment secret is redacted, and its variable name is not reused", (
   expect(option.shellCommand(["sk_live_1234", "sk_test_1234x"])).toBe(`"$STRIPE_KEY" "\${STRIPE_KEY_2}x"`);
 });
 
-test.each(["sk_test_1234", "test"])(
+test.each(["sk_test_1234", "word"])(
   "two environment variables with the same secret value %s are each redacted under their own name",
   (value) => {
     const words = [`MAIL_KEY=${value}`, `SMS_TOKEN=${value}`];
@@ -146,3 +154,35 @@ test.each(["password=(.+)", "password=([a-z]+)", "password=[^ ]+", "password=(?:
     expect(secrets.redactSecrets(pattern)).toBe(pattern);
   },
 );
+
+test.each(INVENTED_SECRETS)("%s is a secret by its value", (name, value, secret) => {
+  secrets.registerEnvSecrets({ [name]: value });
+  expect(secrets.redactSecrets(`got ${value} and ${secret}`)).not.toContain(secret.slice(-10));
+});
+
+test("a secret is redacted when it is cut short", () => {
+  secrets.registerEnvSecrets({ MAIL: "live_7f3a9c1e5b2d8f406a1c" });
+  expect(secrets.redactSecrets("live_7f3a9c1e5b... and ...2d8f406a1c")).toBe("***... and ...***");
+});
+
+test("a very long secret is redacted", () => {
+  const bundle = randomBytes(75_000).toString("base64");
+  secrets.registerEnvSecrets({ BUNDLE: bundle });
+  expect(secrets.redactSecrets(`got ${bundle}`)).toBe("got ***");
+});
+
+test.each([
+  ["QUEUE", "order-confirmation-emails-v2"],
+  ["HANDLER", "sendOrderConfirmationEmail"],
+  ["LANG", "en_US.UTF-8"],
+  ["SINCE", "2027-01-05T13:00:00Z"],
+  ["REGION", "eu-west-1a"],
+  ["IMAGE", "node:20.19-alpine3.21"],
+  ["API", "https://a1b2c3d4e5f6g7h8i9.execute-api.example/v1/orders"],
+  ["PATH", "/nix/store/9x2k4m6p8r0t1v3w5y7z9b1d3f5h7j9l-node/bin:/usr/bin"],
+  ["NODE_OPTIONS", "--require /tmp/7f3a9c1e5b2d8f406a1c/preload.js"],
+  ["GITHUB_SHA", "7f3a9c1e5b2d8f406a1c7f3a9c1e5b2d8f406a1c"],
+])("the setting %s stays visible", (name, value) => {
+  secrets.registerEnvSecrets({ [name]: value });
+  expect(secrets.redactSecrets(value)).toBe(value);
+});

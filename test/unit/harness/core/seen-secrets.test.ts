@@ -8,6 +8,7 @@ import {
 import {
   clearObservedSecrets,
   registerBodySecrets,
+  registerDataSecrets,
   registerHeaderSecrets,
 } from "../../../../harness/core/seen-secrets.ts";
 
@@ -50,4 +51,11 @@ test("the URL of a webhook is a secret if its path has a token", () => {
   registerEnvSecrets({ CHAT_WEBHOOK_URL: secret, OWN_WEBHOOK_URL: plain });
   expect(redactAndTruncate("/T0/madeUpHook0123456789", 12)).toBe("/T0/***");
   expect(withSecretPlaceholders([secret, plain])).toEqual(["{secret:CHAT_WEBHOOK_URL}", plain]);
+});
+
+test("a column with a secret's name is redacted, and the row's keys are not", () => {
+  registerDataSecrets([
+    { order_key: "order-1234-5678-9012", api_token: "made-up-token", meta: { password: "made-up-pw" } },
+  ]);
+  expect(redactSecrets("(order-1234-5678-9012, made-up-tok…, made-up-pw)")).toBe("(order-1234-5678-9012, ***…, ***)");
 });

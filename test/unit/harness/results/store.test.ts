@@ -57,7 +57,7 @@ describe("run folder", () => {
     second.discard();
     expect(latest()).toBe(first.id);
     first.discard();
-    expect(readdirSync(out)).toEqual([]);
+    expect(readdirSync(out).filter((name) => name !== ".gitignore")).toEqual([]);
   });
 
   test("a run folder stores the plan deterministically, and returns its hash", () => {
@@ -74,7 +74,7 @@ describe("run folder", () => {
     expect(readResult(folder.path)).toMatchObject({ status: "interrupted", statusReason: "Not yet run." });
     folder.writeResult({ ...early, status: "passed" });
     expect(readResult(join(folder.path, "result.json")).status).toBe("passed");
-    expect(readdirSync(folder.path)).toEqual(["result.json"]);
+    expect(readdirSync(folder.path)).toEqual([".gitignore", "result.json"]);
   });
 
   test("serializing a result throws if it contains NaN or Infinity", () => {
