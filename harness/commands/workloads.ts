@@ -231,6 +231,7 @@ export async function loadLockAdapter(
   command = formatRerunCommand(isVirtual ? "explore" : "lock", {}),
 ): Promise<Omit<LoadedLockAdapter, "text" | "found">> {
   refuseOtherLanguage(found, isVirtual);
+  if (readCallOption(found.options) !== undefined) await refuseNativeClient(found.ref.path);
   await rejectUnloadableModule("lock", found, isVirtual);
   const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
@@ -243,6 +244,16 @@ export async function loadLockAdapter(
     ? (await import("./module-probe/supplied-client.ts")).describeSuppliedClient(found.ref.path)
     : undefined;
   return { capabilities: made.capabilities ?? capabilities, changedDefaults, suppliedClient };
+}
+
+async function refuseNativeClient(file: string): Promise<void> {
+  const client = (await import("../lock/call/imports.ts")).findNativeClient(file);
+  if (client === undefined) return;
+  throw new UsageError(
+    `${file} uses ${client}, whose native code opens its own connections, so --call cannot redirect them to the test's Redis. ` +
+      "Write an adapter that creates the client from `context.nodes` (docs/reference/lock-adapters.md), and test it with harness lock.",
+    { code: "BAD_MODULE" },
+  );
 }
 
 /** The user's command line without `--call` and lock files. Suggested commands append their own, and so keep the other options. */

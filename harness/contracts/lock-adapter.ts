@@ -213,8 +213,8 @@ export interface Lock {
   close(): Promise<void>;
   /** True: the lock came without `close`, so what stays open at the end is no defect. */
   readonly staysOpen?: boolean;
-  /** True: `defineLock` made this lock of one that runs a function while it is held. */
-  readonly isWrapped?: boolean;
+  /** Set by `defineLock` for a lock that runs a function while it is held. `--rate max` calls it without `acquire` and `release`. */
+  readonly routine?: RoutineLock;
 }
 
 export type CreateLock = (context: LockContext) => Lock | Promise<Lock>;
@@ -293,6 +293,8 @@ interface RoutineLock {
   run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown>;
   /** Closes every connection and ends every timer. Without it, they may stay open. */
   close?(): Promise<void> | void;
+  /** A sentence that is added to the error if the lock fails at its first use. */
+  readonly setupAdvice?: string | undefined;
 }
 
 interface RoutineLockModule {
@@ -337,14 +339,12 @@ function lockModuleOf({ using, capabilities: given }: RoutineLockModule): LockMo
 }
 
 function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
-  // The holds by token. A `Map` that gains and loses an entry in each cycle costs the garbage collector more than all else in this
-  // wrapper, and that time counts against the user's lock.
-  const holds: Record<string, RunningRoutine> = Object.create(null);
+  const holds = new Map<string, RunningRoutine>();
   let lostListener: LostListener | undefined;
   return {
     capabilities,
     staysOpen: lock.close === undefined,
-    isWrapped: true,
+    routine: lock,
     onLost(listener) {
       lostListener = listener;
     },
@@ -361,9 +361,9 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
             }
             const end = (error?: unknown) => (error === undefined ? done() : fail(error));
             hold = { over, end };
-            holds[token] = hold;
+            holds.set(token, hold);
             signal?.addEventListener("abort", () => {
-              if (token in holds) lostListener?.({ key, token, reason: String(signal.reason) });
+              if (holds.has(token)) lostListener?.({ key, token, reason: String(signal.reason) });
             });
             resolve({ outcome: "granted", token, watchesLease: signal !== undefined });
           });
@@ -379,8 +379,8 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
       });
     },
     async release(_, token, options): Promise<ReleaseOutcome> {
-      const hold = holds[token];
-      delete holds[token];
+      const hold = holds.get(token);
+      holds.delete(token);
       if (!hold) return { outcome: "not-owner" };
       // The lock may call `work` again only after the job has failed.
       const failedAtMs =
@@ -399,8 +399,8 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
     redisKeys: () => [],
     async close() {
       // A worker does not release a lock while it is unsure whether its job was acknowledged. The lock still waits for the end of this work.
-      const unreleased = Object.values(holds);
-      for (const token in holds) delete holds[token];
+      const unreleased = [...holds.values()];
+      holds.clear();
       for (const { end } of unreleased) end(new Error("the worker ends"));
       await Promise.allSettled(unreleased.map(({ over }) => over));
       await lock.close?.();

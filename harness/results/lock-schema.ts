@@ -228,8 +228,6 @@ const armSchema = armFiguresSchema.extend({
   givenTtlMs: z.number().nullable().optional(),
   /** Whether the lock sent a wall-clock timestamp in any Redis command. Absent if commands were not traced. */
   sendsTimeOfDay: z.boolean().optional(),
-  /** True if a callback-style lock was wrapped to provide acquire and release. Recorded only with `--rate max`. */
-  isWrapped: z.boolean().optional(),
   rounds: z.array(roundFiguresSchema),
   /** The bucket width of the time series, in ms. */
   seriesStepMs: z.number(),

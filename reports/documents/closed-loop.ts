@@ -45,15 +45,13 @@ export function explainClosedLoop(result: LockResult): string[] {
   ];
 }
 
-/** Describes the benchmark conditions: command batching, and which locks ran through a wrapper. */
+/** Describes the benchmark conditions. */
 export function describeBenchmarkConditions({ arms }: LockResult): string[] {
   // Omit the note on command batching for results without machine usage. They come from older versions, which batched only the
   // built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
-  const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(lockColumnHeading);
-  const wrapper = ` Holdfast calls ${joinWithAnd(wrapped)} through a wrapper (--call or using), which can lower the peak rate by up to a fifth. That overhead is included in "Worker CPU".`;
   return [
-    `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write. An application that writes each command separately may reach a lower rate.${wrapped.length > 0 ? wrapper : ""}`,
+    "For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write. An application that writes each command separately may reach a lower rate.",
   ];
 }
 

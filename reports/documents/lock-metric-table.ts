@@ -7,13 +7,14 @@ import {
   type LatencyMetric,
   type LockMeasurements,
   type LockMetric,
+  loadDurationMinutes,
   lockMetrics,
   MEASUREMENT_PHASES,
 } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { ReportTable, TableCell } from "../document.ts";
-import { formatMs, formatNumber, formatPercentile } from "../format.ts";
+import { formatMs, formatNumber, formatPercent, formatPercentile } from "../format.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";
 import { describeMeasurementPhase } from "../summary/lock-benchmarks.ts";
@@ -76,7 +77,8 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
   const rows = MEASUREMENT_PHASES.flatMap((phase): TableCell[][] => {
     const own = metrics
       .filter((metric) => metric.phase === phase && columns.some((from) => isMetricMeasured(metric, from)))
-      .flatMap(rowsWithDetails);
+      .flatMap(rowsWithDetails)
+      .concat(phase === "latency" ? costRows(columns) : []);
     return own.length === 0
       ? []
       : [[{ text: describeMeasurementPhase(phase, result), tone: "strong" }], ...own.map(indent)];
@@ -142,6 +144,33 @@ function changeRows(columns: readonly LockMeasurements[]): Row[] {
       ...changes.map((one) => (one ? plainTableCell(describeThroughputChange(one)) : emptyTableCell())),
     ],
   ];
+}
+
+/** What the lock costs for one job, and at the rate of this run. */
+function costRows(columns: readonly LockMeasurements[]): Row[] {
+  const costs = columns.map((from) => ({
+    roundTrips: from.costs && from.costs.acquire.roundTrips + from.costs.release.roundTrips,
+    cpuMs: lockMetrics.cpu.read(from),
+  }));
+  const perMinute = columns.map(({ arm, result }) => arm.jobs.offered / loadDurationMinutes(result)).at(-1);
+  if (!perMinute || costs.every(({ roundTrips, cpuMs }) => (roundTrips ?? cpuMs) === undefined)) return [];
+  const cellsOf = (ofRoundTrips: (count: number) => string, ofCpu: (ms: number) => string): TableCell[] =>
+    costs.map(({ roundTrips, cpuMs }) => {
+      const parts = [
+        roundTrips === undefined ? [] : ofRoundTrips(roundTrips),
+        cpuMs === undefined ? [] : ofCpu(cpuMs),
+      ].flat();
+      return parts.length === 0 ? emptyTableCell() : plainTableCell(parts.join(", "));
+    });
+  const perJob = cellsOf(
+    (count) => `${formatNumber(count, 1)} round trips`,
+    (ms) => `${formatMs(ms)} CPU`,
+  );
+  const inTotal = cellsOf(
+    (count) => `${formatNumber((count * perMinute) / 60, 1)}/s`,
+    (ms) => `${formatPercent((ms * perMinute) / 60_000)} of a core`,
+  );
+  return [["Cost per job", ...perJob], indent([`at ${formatNumber(perMinute)} jobs/min`, ...inTotal])];
 }
 
 const TEXT_BINS = 16;

@@ -141,12 +141,13 @@ function barePythonP50Ms(python: string): Promise<number> {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
+    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers and the bare loop on the user's module combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
     const bare: number[] = [];
     const called: number[] = [];
+    const calledBare: number[] = [];
     for (let round = 0; round < ROUNDS; round += 1) {
       // The order of the two locks alternates between rounds.
       const locks = round % 2 === 0 ? ["set-nx", AS_WRITTEN] : [AS_WRITTEN, "set-nx"];
@@ -156,7 +157,8 @@ export const saturation: Benchmark = {
       ours.push(cyclesOf("set-nx"));
       called.push(cyclesOf(AS_WRITTEN));
       peer.push(await benchmarkCyclesPerSecond());
-      bare.push(await bareCyclesPerSecond());
+      bare.push(await bareCyclesPerSecond("bare-saturation.mjs"));
+      calledBare.push(await bareCyclesPerSecond("bare-call.mjs"));
     }
     const against = (others: number[]) => median(ours) / median(others);
     const perSecond = (values: number[]) => `${Math.round(median(values)).toLocaleString("en")} cycles/s`;
@@ -176,10 +178,10 @@ export const saturation: Benchmark = {
         goal: { atLeast: 1 },
       },
       {
-        name: "the same algorithm through --call",
+        name: "a user's module through --call",
         measured: perSecond(called),
-        peer: `set-nx ${perSecond(ours)}`,
-        ratio: median(called) / median(ours),
+        peer: `bare loop ${perSecond(calledBare)}`,
+        ratio: median(called) / median(calledBare),
         goal: { atLeast: 0.9 },
       },
     ];
@@ -280,15 +282,12 @@ function bareP50Ns({ perSecond, seconds, holdMs, asksFirst = false }: BareLoad):
   );
 }
 
-function bareCyclesPerSecond(): Promise<number> {
+function bareCyclesPerSecond(program: string): Promise<number> {
   return withRedis(async ({ port }) => {
-    const args = [
-      "test/bench/programs/bare-saturation.mjs",
-      String(port),
-      String(IN_FLIGHT),
-      String(SATURATION_SECONDS),
-    ];
-    const outputs = await Promise.all(Array.from({ length: WORKERS }, () => execa(process.execPath, args)));
+    const args = [`test/bench/programs/${program}`, String(port), String(IN_FLIGHT), String(SATURATION_SECONDS)];
+    // Each process gets a session of its own, as Holdfast's workers do, because Linux shares CPU time between sessions first.
+    const start = () => execa(process.execPath, args, { detached: true });
+    const outputs = await Promise.all(Array.from({ length: WORKERS }, start));
     return outputs.reduce((sum, { stdout }) => sum + Number(stdout), 0);
   });
 }

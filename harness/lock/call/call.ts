@@ -1,8 +1,10 @@
 import { randomUUID } from "node:crypto";
+import { basename } from "node:path";
 import { defineLock, type LockContext, type LockModule } from "../../contracts/lock-adapter.ts";
 import { resolveCallVariables } from "./names.ts";
 import { type CompiledCallOption, parseCallOption } from "./parse-call.ts";
 import { type ModuleExports, type ProjectImporter, projectImporterFor } from "./project.ts";
+import { isSuppliedRedisClient } from "./supplied.ts";
 
 /**
  * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its own option
@@ -43,17 +45,27 @@ export function createLockAdapterFromCallOption(
 ): LockModule {
   const call = parseCallOption(text);
   const loadNames = resolveCallVariables(call.references, module, file, project);
-  const plain = defineByCall(call, loadNames, "none");
-  const renewing = defineByCall(call, loadNames, "auto");
+  const plain = defineByCall(call, loadNames, file, "none");
+  const renewing = defineByCall(call, loadNames, file, "auto");
   return {
     ...plain,
     createLock: (context) => (context.options?.renews === true ? renewing : plain).createLock(context),
   };
 }
 
+/** Explains a `redis` that is not the connected client which the user may expect. Undefined if Holdfast supplied it, or it is unused. */
+function adviseOnOwnClient(redis: unknown, file: string): string | undefined {
+  if (redis === undefined || isSuppliedRedisClient(redis)) return undefined;
+  return (
+    `In --call, \`redis\` is the value that ${basename(file)} itself imports or exports, and not a client from Holdfast. ` +
+    "If the application connects it first, do that in --call too, as in 'client = redis.connect(); new Lock(client).run(name, ttlMs, work)'."
+  );
+}
+
 function defineByCall(
   call: CompiledCallOption,
   loadNames: (context: LockContext) => Promise<ModuleExports>,
+  file: string,
   renewal: "auto" | "none",
 ): LockModule {
   const { setup, preparation, acquire, release } = call;
@@ -62,6 +74,7 @@ function defineByCall(
     capabilities: { renewal, sentinel: false, cluster: false, ...(call.takesTtl && { keepsTtl: true }) },
     async using(context) {
       const ofWorker = await loadNames(context);
+      const setupAdvice = adviseOnOwnClient(ofWorker.redis, file);
       for (const step of setup) ofWorker[step.result] = await step.run(ofWorker, {});
 
       async function run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown> {
@@ -69,7 +82,7 @@ function defineByCall(
           name: context.keyPrefix + name,
           ttlMs,
           ttlSeconds: Math.ceil(ttlMs / 1_000),
-          token: randomUUID(),
+          token: call.takesToken ? randomUUID() : undefined,
           // Some locks pass the work callback a token or a handle instead of an abort signal.
           work: (given?: unknown) => work(given instanceof AbortSignal ? given : undefined),
         };
@@ -84,7 +97,7 @@ function defineByCall(
         }
       }
       // `defineLock` infers from the function's arity whether the lock uses the requested TTL.
-      return { run: call.takesTtl ? run : (name, work, ...[ttlMs]) => run(name, work, ttlMs) };
+      return { run: call.takesTtl ? run : (name, work, ...[ttlMs]) => run(name, work, ttlMs), setupAdvice };
     },
   });
 }

@@ -123,6 +123,17 @@ export function isInjectedRedisClient(name: string, file: string): boolean {
   return !binding?.isDirect || withRealFileSystem(() => resolveProjectFile(binding)) === undefined;
 }
 
+/** The clients whose native code connects to Redis. Node does not see those connections, so they cannot be redirected. */
+const NATIVE_CLIENTS = ["@valkey/valkey-glide"];
+
+/** The native Redis client that a lock's file imports, directly or through files of its project, if it imports no other client. */
+export function findNativeClient(file: string): string | undefined {
+  const packages = scanImports(file).all.map(({ specifier }) => packageNameOf(specifier));
+  return packages.some((name) => REDIS_LIBRARIES.includes(name))
+    ? undefined
+    : packages.find((name) => NATIVE_CLIENTS.includes(name));
+}
+
 const toRealPath = (file: string): string => withRealFileSystem(() => tryOr(() => realpathSync(file), file));
 
 export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REDIS_REST_LIBRARIES];

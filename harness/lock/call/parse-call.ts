@@ -36,6 +36,8 @@ export interface CompiledCallOption {
   /** True if `--call` passes a lock name. Otherwise every job locks the same key. */
   takesName: boolean;
   takesTtl: boolean;
+  /** True if a statement reads the `token` that Holdfast supplies, and not one that an earlier statement assigned. */
+  takesToken: boolean;
   /** The expression's free variables, such as `locks.withLock` and `redis`. */
   references: VariableReference[];
 }
@@ -101,7 +103,8 @@ function compileCall(text: string): CompiledCallOption {
   const release = uses(steps, "work") ? undefined : preparation.pop();
   const acquire = preparation.pop()!;
   const takesTtl = uses(release ? steps.slice(0, -1) : steps, "ttlMs", "ttlSeconds");
-  return { setup, preparation, acquire, release, takesName: uses(steps, "name"), takesTtl, references };
+  const takesToken = uses(release && acquire.result === "token" ? steps.slice(0, -1) : steps, "token");
+  return { setup, preparation, acquire, release, takesName: uses(steps, "name"), takesTtl, takesToken, references };
 }
 
 /**

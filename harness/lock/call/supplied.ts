@@ -11,11 +11,21 @@ type Client = EventEmitter & { connect?(): Promise<unknown> };
 const CONNECT_LIMIT_MS = 1_000;
 const ignore = (): void => {};
 
+const suppliedClients = new WeakSet<object>();
+
+export const isSuppliedRedisClient = (value: unknown): boolean => suppliedClients.has(Object(value));
+
 /**
  * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that library's
  * defaults.
  */
 export async function connectInjectedRedisClient(context: LockContext, project: ProjectImporter): Promise<object> {
+  const client = await connectClient(context, project);
+  suppliedClients.add(client);
+  return client;
+}
+
+async function connectClient(context: LockContext, project: ProjectImporter): Promise<object> {
   const library = await project.importClientLibrary();
   const RestClient = Object(library.VercelKV ?? library.Redis);
   if ("fromEnv" in RestClient) return new RestClient(PLACEHOLDER_REST_CREDENTIALS);

@@ -29,7 +29,6 @@ export function computeLockOrBaselineMetrics(
     givenTtlMs: arm.role === "lock" ? findGivenTtlMs(facts, plan) : undefined,
     ...mergeRoundMetrics(rounds),
     sendsTimeOfDay: sendsWallClockTimestamp(facts.map(({ index }) => index)),
-    isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
     starts: summarizeEnqueueLag(facts.flatMap(({ starts }) => starts)),
     rounds,
     seriesStepMs: stepMs,
@@ -44,9 +43,6 @@ function findGivenTtlMs(facts: readonly RoundMeasurements[], plan: LockPlan): Ar
   if (seenMs.length > 0) return Math.max(...seenMs);
   return rounds.some(({ capabilities }) => capabilities.choosesTtl) ? null : undefined;
 }
-
-const hasWrappedLock = ({ index }: RoundMeasurements): boolean =>
-  [...index.incarnations.values()].some(({ ready }) => ready?.detail?.isWrapped === true);
 
 function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
   const loadMs = facts.loadNs / 1e6;

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type AcquireOutcome, CALLED_TWICE, type ReleaseOutcome } from "../../contracts/lock-adapter.ts";
+import { type AcquireOutcome, CALLED_TWICE, type Lock, type ReleaseOutcome } from "../../contracts/lock-adapter.ts";
 import type { HotKeys, LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -34,6 +34,8 @@ const PHASES = {
 /** Numbers from 0 to 1 that are spread evenly, however many are taken: multiples of the golden ratio. */
 const spread = (index: number): number => (index * 0.6180339887498949) % 1;
 
+const DONE = Promise.resolve();
+
 const formatTook = (tookNs: number | undefined): string =>
   tookNs === undefined ? "" : `,"detail":{"tookNs":${tookNs}}`;
 
@@ -50,7 +52,7 @@ export function runClosedLoopLoad(
   let ended = false;
   let begun = 0;
   const loops = Array.from({ length: inFlight }, (_, lane) =>
-    (hotKeys ? competeForKeys(worker, lane, hotKeys) : runLane(worker, lane)).catch((error: unknown) => {
+    startLoop(lane).catch((error: unknown) => {
       if (!(error instanceof LockContractError)) throw error;
       worker.breach(error);
     }),
@@ -59,6 +61,51 @@ export function runClosedLoopLoad(
     ended = true;
     await Promise.all(loops);
   });
+
+  function startLoop(lane: number): Promise<void> {
+    if (hotKeys) return competeForKeys(worker, lane, hotKeys);
+    return worker.lock.routine && !holds ? runRoutineLane(worker, worker.lock.routine, lane) : runLane(worker, lane);
+  }
+
+  /** Calls a lock such as `withLock` directly. Splitting it into acquire and release would add several promises to each cycle. */
+  async function runRoutineLane(
+    { journal, assignment, reference }: ConnectedWorker,
+    routine: NonNullable<Lock["routine"]>,
+    lane: number,
+  ): Promise<void> {
+    const { worker, incarnation, arm, plan } = assignment;
+    for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
+      begun += 1;
+      const key = `${worker}.${incarnation}-${lane}-${cycle}`;
+      const hold = `"key":"${key}","token":"${key}"`;
+      const invokedAtNs = journal.now();
+      let calls = 0;
+      let hasThrown = false;
+      const work = (): Promise<void> => {
+        calls += 1;
+        if (calls > 1) return DONE;
+        const took = formatTook(journal.now() - invokedAtNs);
+        journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${took}`);
+        reference?.sample("acquire");
+        journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
+        return DONE;
+      };
+      try {
+        await routine.run(key, work, plan.ttlMs);
+      } catch {
+        hasThrown = true;
+      }
+      if (calls > 1) throw calledTwiceError(arm.lock.path);
+      if (calls === 0) {
+        const [outcome, took] = [hasThrown ? "failed" : "refused", formatTook(journal.now() - invokedAtNs)];
+        journal.recordJson(`"op":"acquire","phase":"fail","outcome":"${outcome}","key":"${key}"${took}`);
+        continue;
+      }
+      const outcome = hasThrown ? "unknown" : "released";
+      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${hold}`);
+      reference?.sample("release");
+    }
+  }
 
   async function runLane({ lock, journal, assignment, reference }: ConnectedWorker, lane: number): Promise<void> {
     const { signal } = new AbortController();
@@ -151,7 +198,9 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
 
 /** Also rejects a lock that calls its job twice, because `--rate max` has no jobs check that could report it. @throws LockContractError */
 function validateCycleRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
-  if (readErrorOfLockResult(validateReleaseResult(answer, path)) === CALLED_TWICE)
-    throw new LockContractError(`${path}: ${CALLED_TWICE}. Call it once for each acquire`);
+  if (readErrorOfLockResult(validateReleaseResult(answer, path)) === CALLED_TWICE) throw calledTwiceError(path);
   return answer;
 }
+
+const calledTwiceError = (path: string): LockContractError =>
+  new LockContractError(`${path}: ${CALLED_TWICE}. Call it once for each acquire`);

@@ -298,7 +298,6 @@ const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
 export const describeLockForChecks = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: findKeyCollision(lock),
-  isWrapped: lock.isWrapped,
 });
 
 function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker, incarnation }: WorkerAssignment) {
@@ -354,8 +353,27 @@ export async function smokeTestLock(
     await sleep(pauseMs);
     if ((await tryOnce(lock, assignment, `holdfast-try-${pauseMs}`)) === undefined) return;
   }
-  throw new Error(
-    `${assignment.arm.lock.path} fails without any fault or contention: ${failure}. Fix that error first. Check the lock's arguments and environment variables.`,
+  const advice =
+    adviseOnUnknownCommand(failure) ??
+    lock.routine?.setupAdvice ??
+    "Fix that error first. Check the lock's arguments and environment variables.";
+  throw new Error(`${assignment.arm.lock.path} fails without any fault or contention: ${failure}. ${advice}`);
+}
+
+/** The commands that locks use and that older servers lack, with the first server that has them. */
+const NEWER_COMMANDS: readonly (readonly [RegExp, string])[] = [
+  [/^(DELEX|DIGEST)$/i, "Redis 8.4"],
+  [/^DELIFEQ$/i, "Valkey 9.0"],
+  [/^H(SETEX|GETEX)$/i, "Redis 8.0"],
+  [/^HP?(EXPIRE|EXPIREAT|TTL)$/i, "Redis 7.4"],
+];
+
+function adviseOnUnknownCommand(failure: string): string | undefined {
+  const [, command = ""] = /unknown command ['`](\w+)/.exec(failure) ?? [];
+  const server = NEWER_COMMANDS.find(([names]) => names.test(command))?.[1];
+  return (
+    server &&
+    `${command.toUpperCase()} needs ${server} or later, and this run's server is older or of another kind. Choose such a server with --redis-bin or --redis.`
   );
 }
 
@@ -391,7 +409,7 @@ async function tryOnce(
     }
     const { outcome: answer, error } = Object(released);
     // An adapter answers "unknown" to every release if its library reports no result. A wrapped function does so only if it threw.
-    if (answer === "unknown" && !lock.isWrapped) return undefined;
+    if (answer === "unknown" && !lock.routine) return undefined;
     // A lock that runs its job twice is reported by the checks, and not as a startup error.
     if (error !== undefined && messageOf(error) !== CALLED_TWICE) return `release threw "${messageOf(error)}"`;
   }

@@ -188,7 +188,8 @@ async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly Redis
 async function seesAll({ server: { admin }, primaryName }: Sentinel): Promise<boolean> {
   for (const kind of ["REPLICAS", "SENTINELS"]) {
     const others = ((await admin.call("SENTINEL", kind, primaryName)) as string[][]).map(pairsToObject);
-    if (others.some(({ flags = "" }) => /down|disconnected/.test(flags))) return false;
+    // The flag `master_down` is only a peer's last vote. Valkey 9.1 keeps it after the primary is back.
+    if (others.some(({ flags = "" }) => /\b([so]_down|disconnected)\b/.test(flags))) return false;
   }
   return true;
 }

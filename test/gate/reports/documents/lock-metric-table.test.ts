@@ -47,6 +47,8 @@ test("a lock report lists each metric under the conditions in which it was measu
     "Jobs/min",
     expect.stringMatching(/^Without contention, .*5.0% of calls set aside/),
     "Acquire p50 / p99",
+    "Cost per job",
+    "at 1,236 jobs/min",
     "Without contention, with a 2 s Redis pause (including time in the backlog)",
     "Acquire across the pause p50 / max",
     "At saturation, with empty jobs and no faults",
@@ -139,4 +141,16 @@ test("the terminal summary shows lock calls that failed without a fault, with th
   result.latency[0].failures = { count: 375, cycles: 1_500, first: "acquire failed: busy" };
   expect(reported("terminal", result)).toMatch(/Failed or refused calls +\S +375\n/);
   expect(buildLockReport(result).warnings).toEqual([expect.stringMatching(/375 of 1,500 .* acquire failed: busy/)]);
+});
+
+test("the screen says what the lock costs per job, and at the run's rate", () => {
+  const result = meteredResult();
+  const call = (roundTrips) => ({ commands: 1, roundTrips, sleepMs: 0 });
+  result.costs = [{ arm: "set-nx", acquire: call(2), release: call(1) }];
+  result.latency[0].cpu = { cycleMs: 0.5, referenceMs: 0.1, interval: [4, 6] };
+  const lock = result.arms.find(({ role }) => role === "lock");
+  lock.jobs.offered = (1_200 * result.plan.roundMs * result.plan.rounds) / 60_000;
+  const rows = buildLockReport(result).figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
+  expect(rows).toContainEqual(["Cost per job", "–", "3 round trips, 0.50 ms CPU"]);
+  expect(rows).toContainEqual(["at 1,200 jobs/min", "–", "60/s, 1.0% of a core"]);
 });

@@ -1,6 +1,10 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { applyCallOptionToLocks } from "../../../../../harness/commands/workloads.ts";
 import { createLockAdapterFromCallOption } from "../../../../../harness/lock/call/call.ts";
+import { findNativeClient } from "../../../../../harness/lock/call/imports.ts";
+import { folderForTest } from "../../../../support/run-harness.ts";
 
 const context = { nodes: [], keyPrefix: "run:", clock: Date, options: {} };
 const { signal } = new AbortController();
@@ -107,4 +111,21 @@ test("--call applies to lock files, but not to built-in locks", () => {
   expect(() => applyCallOptionToLocks(["set-nx"], call, {})).toThrow("it needs the file of your lock");
   const origins = { call: { kind: "file", detail: "" }, lock: { kind: "flag", detail: "" } } as const;
   expect(applyCallOptionToLocks(["./adapter.js"], call, origins)).toEqual(["./adapter.js"]);
+});
+
+test("a failing lock's advice says that `redis` is the module's own", async () => {
+  const withLock = async () => {};
+  const adviceOf = async (call: string) =>
+    (await make({ withLock, redis: { client: null } }, call)).routine?.setupAdvice;
+  expect(await adviceOf("withLock(redis, name, work)")).toContain("my.js itself imports or exports");
+  expect(await adviceOf("withLock(name, work)")).toBeUndefined();
+});
+
+test.each([
+  ['import { GlideClient } from "@valkey/valkey-glide";', "@valkey/valkey-glide"],
+  ['import { GlideClient } from "@valkey/valkey-glide"; import { Redis } from "ioredis";', undefined],
+])("a native client is recognized in %s", (source, client) => {
+  const file = join(folderForTest(), "lock.mjs");
+  writeFileSync(file, source);
+  expect(findNativeClient(file)).toBe(client);
 });

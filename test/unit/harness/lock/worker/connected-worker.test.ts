@@ -17,13 +17,14 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Runs four lock cycles, two at a time, and returns the journal's entries. */
 async function entriesOf(
-  { holdMs, acquire }: { holdMs?: number; acquire?: () => AcquireOutcome } = {},
+  { holdMs, acquire, routine }: { holdMs?: number; acquire?: () => AcquireOutcome } & Pick<Lock, "routine"> = {},
   token = 'a "quoted" token',
 ): Promise<HistoryEvent[]> {
   const file = join(folder, "journal.ndjson");
   const who = { round: 1, arm: "lock", worker: 2, incarnation: 1 };
   const journal = openJournal({ file, startedAtMonotonicNs: String(process.hrtime.bigint()), ...who });
-  const lock: Pick<Lock, "acquire" | "release"> = {
+  const lock: Pick<Lock, "acquire" | "release" | "routine"> = {
+    ...(routine && { routine }),
     acquire: async () => acquire?.() ?? { outcome: "granted", token },
     release: async () => ({ outcome: "released" }),
   };
@@ -59,6 +60,18 @@ test("with --rate max, each cycle records the acquire with its duration, the rel
   for (const { op, detail } of events) {
     if (op === "acquire") expect(detail?.tookNs).toBeGreaterThanOrEqual(0);
   }
+});
+
+const fail = () => Promise.reject(new Error("down"));
+
+test.each<[NonNullable<Lock["routine"]>["run"], string[]]>([
+  [(_, work) => work(), ["acquire ok granted", "release invoke ", "release ok released"]],
+  [(_, work) => work().then(fail), ["acquire ok granted", "release invoke ", "release info unknown"]],
+  [async () => {}, ["acquire fail refused"]],
+  [fail, ["acquire fail failed"]],
+])("--rate max calls a withLock function directly: %#", async (run, expected) => {
+  const acquire = () => expect.unreachable("the wrapper was used");
+  expect(steps(await entriesOf({ acquire, routine: { run } }), "2.1-0-0")).toEqual(expected);
 });
 
 test("with --rate max and a hold time, the start of each acquire is recorded as a separate event", async () => {
