@@ -35,9 +35,9 @@ export interface NodeNetwork {
 export type Upstream = { host: string; port: number } | { path: string };
 
 export async function ownedNode(server: RedisServer, network: NodeNetwork | undefined): Promise<RedisNodeHandle> {
-  const { name, version, admin, host, port } = server;
-  const direct = { host, port, db: 0 };
-  const address = network ? { ...(await network.addNode({ name, upstream: { host, port } })), db: 0 } : direct;
+  const { name, version, admin, host, port, password } = server;
+  const direct = { host, port, db: 0, ...(password && { password }) };
+  const address = network ? { ...direct, ...(await network.addNode({ name, upstream: { host, port } })) } : direct;
   return { name, owned: true, version, direct, address, admin, server, pause: server.pause, resume: server.resume };
 }
 

@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -37,6 +38,7 @@ export interface RedisServer {
   readonly name: string;
   readonly host: string;
   readonly port: number;
+  readonly password: string | undefined;
   /** The current pid, which changes with each restart. Undefined for a container. */
   readonly pid: number | undefined;
   readonly version: string;
@@ -66,6 +68,9 @@ export interface RedisServer {
   /** Returns the last lines of the server's log. */
   log(lines?: number): string;
 }
+
+/** A password for a run's servers. Without one, any local user could make a server write files as the user who started it. */
+export const makeRedisPassword = (): string => randomBytes(16).toString("hex");
 
 const RESUME_TIMEOUT_MS = 10_000;
 
@@ -100,6 +105,7 @@ function serverHandle(
     name,
     host: HOST,
     port,
+    password: options.password,
     version: redis.version,
     folder,
     admin,

@@ -14,7 +14,7 @@ import { resolveDistFile } from "../../core/folders.ts";
 import { loadModule, requireExportedFunction } from "../../core/load-module.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
-import { type RedisServer, startRedisServer } from "../../redis/server.ts";
+import { makeRedisPassword, type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import type { Run } from "../run.ts";
 import { findWorkload, loadLockAdapter } from "../workloads.ts";
@@ -87,11 +87,11 @@ export class BenchServers {
   }
 
   /** Returns an address that reaches the first Redis server through the fault proxy, with no faults active. */
-  async behindProxy(): Promise<{ host: string; port: number }> {
+  async behindProxy(): Promise<ServerLogin> {
     const [server] = await this.nodes(1);
     this.#proxy ??= this.#started.supervisor().then((supervisor) => startFaultProxy({ supervisor, seed: 1 }));
-    const { host, port } = server as RedisServer;
-    return await (await this.#proxy).addNode({ name: "node:1", upstream: { host, port } });
+    const { host, port, password } = server as RedisServer;
+    return { ...(await (await this.#proxy).addNode({ name: "node:1", upstream: { host, port } })), password };
   }
 
   async close(): Promise<void> {
@@ -109,7 +109,7 @@ export class BenchServers {
     this.#redis ??= run.findRedis({ redisBin: this.#redisBin });
     this.#folder ??= run.temporaryFolder();
     const [redis, folder, supervisor] = await Promise.all([this.#redis, this.#folder, run.supervisor()]);
-    return await startRedisServer({ redis, supervisor, folder, name: `node:${number}` });
+    return await startRedisServer({ redis, supervisor, folder, name: `node:${number}`, password: makeRedisPassword() });
   }
 }
 
@@ -184,7 +184,7 @@ function proxyBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
       group: "proxy",
       unit: "µs",
       summary: "SET NX PX, directly to the server",
-      prepare: async () => roundTrips((await servers.nodes(1))[0] as { host: string; port: number }),
+      prepare: async () => roundTrips((await servers.nodes(1))[0]!),
     },
     {
       name: "proxy/through",
@@ -197,8 +197,10 @@ function proxyBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
   ];
 }
 
-function roundTrips({ host, port }: { host: string; port: number }): PreparedBenchmark {
-  const redis = new Redis({ host, port });
+type ServerLogin = Pick<RedisServer, "host" | "port" | "password">;
+
+function roundTrips({ host, port, password }: ServerLogin): PreparedBenchmark {
+  const redis = new Redis({ host, port, password });
   let number = 0;
   return {
     async run() {
@@ -232,8 +234,8 @@ function bare(servers: BenchServers): MicroBenchmark {
     unit: "µs",
     summary: "SET NX PX and the release script, using plain ioredis",
     async prepare() {
-      const [node] = await servers.nodes(1);
-      const redis = new Redis({ host: node?.host ?? "", port: node?.port ?? 0 });
+      const [{ host, port, password }] = (await servers.nodes(1)) as [RedisServer];
+      const redis = new Redis({ host, port, password });
       redis.defineCommand("releaseOwn", { numberOfKeys: 1, lua: RELEASE });
       const release = Reflect.get(redis, "releaseOwn") as (key: string, token: string) => Promise<unknown>;
       let number = 0;
@@ -275,7 +277,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
     found.ref.path,
   );
   const lock = await createLock({
-    nodes: nodes.map(({ host, port }): LockNode => ({ host, port, db: 0 })),
+    nodes: nodes.map(({ host, port, password }): LockNode => ({ host, port, db: 0, password })),
     keyPrefix: `bench:${name}:`,
     clock: Date,
     options: {},

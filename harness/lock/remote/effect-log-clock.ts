@@ -24,6 +24,7 @@ export function startRedisClockSampler(
     host: node.host,
     port: node.port,
     db: node.db,
+    password: node.password,
     retryStrategy: (times) => Math.min(100, 10 * times),
     maxRetriesPerRequest: null,
   });

@@ -30,8 +30,8 @@ export interface EffectLogReader {
 /** The page size for reading the effect log's stream. */
 const PAGE = 5_000;
 
-export function readEffectLog({ host, port, db }: LockNode): EffectLogReader {
-  const client = new Redis({ host, port, db, maxRetriesPerRequest: null });
+export function readEffectLog({ host, port, db, password }: LockNode): EffectLogReader {
+  const client = new Redis({ host, port, db, password, maxRetriesPerRequest: null });
   client.on("error", () => {});
   return {
     async empty() {
@@ -125,6 +125,7 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
     host: node.host,
     port: node.port,
     db: node.db,
+    password: node.password,
     maxRetriesPerRequest: null,
     scripts: { effect: { lua: EFFECT, numberOfKeys: 3 } },
   }) as EffectClient;

@@ -6,6 +6,7 @@ import type { MachineNeed } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
@@ -16,7 +17,7 @@ import { type FindFaketimeOptions, faketimeEnvironment } from "../../redis/faket
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { removeKeysAfterDeath } from "../../redis/leftover-keys.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
-import { startRedisServer } from "../../redis/server.ts";
+import { makeRedisPassword, type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { clientOptions, connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology, SentinelGroup } from "../../redis/topologies/topology.ts";
@@ -91,14 +92,19 @@ const FAILOVER_LIMIT_MS = 20_000;
 /** Starts every server of a plan, or connects to those of the user, and starts the proxy in front of the lock's nodes. */
 export async function startRunServers(options: RunServersOptions): Promise<RunServers> {
   const { plan, redis, supervisor, temporaryFolder, externalServers } = options;
-  const start = (name: string) => startRedisServer({ redis, supervisor, folder: temporaryFolder, name });
+  const password = makeRedisPassword();
+  // A user's module may connect with only a host and a port, so the servers that it uses have no password.
+  const queuePassword = isBuiltInWorkload(plan.queue) ? password : undefined;
+  const lockPassword = plan.arms.every(({ lock }) => isBuiltInWorkload(lock)) ? queuePassword : undefined;
+  const start = (name: string, password: string | undefined) =>
+    startRedisServer({ redis, supervisor, folder: temporaryFolder, name, password });
   // Clients get a host and a port. So a server on a Unix socket needs the proxy, also without faults.
   const needsProxy = plan.proxied || externalServers.some(({ path }) => path !== undefined);
   const network = needsProxy ? await openFaultProxyNetwork(options) : undefined;
   const [topology, witness, ownQueue, mutex] = await Promise.all([
-    openTopology(options, network),
-    start("witness"),
-    plan.queueOn === "own" || plan.trials || options.needsQueueServer ? start("queue") : undefined,
+    openTopology(options, network, lockPassword),
+    start("witness", password),
+    plan.queueOn === "own" || plan.trials || options.needsQueueServer ? start("queue", queuePassword) : undefined,
     startMutexServer(),
   ]);
   const { nodes, clientNodes } = topology;
@@ -161,6 +167,7 @@ async function traceByProxy(
 async function openTopology(
   options: RunServersOptions,
   runNetwork: FaultProxyNetwork | undefined,
+  password: string | undefined,
 ): Promise<RunningTopology> {
   const { plan, redis, environment, supervisor, temporaryFolder, keyPrefix, externalServers } = options;
   const network = runNetwork?.nodes;
@@ -184,10 +191,10 @@ async function openTopology(
   }
   const start = startTopology[plan.topology];
   const { env } = environment;
-  if (!environment.smallDisk) return start({ redis, supervisor, folder: temporaryFolder, network, env });
+  if (!environment.smallDisk) return start({ redis, supervisor, folder: temporaryFolder, network, env, password });
   const folder = join(temporaryFolder, "disk");
   const disk = await mountSmallDisk(folder, supervisor);
-  const running = await start({ redis, supervisor, folder, network, env }).catch(async (error: unknown) => {
+  const running = await start({ redis, supervisor, folder, network, env, password }).catch(async (error: unknown) => {
     await disk.unmount();
     throw error;
   });
@@ -200,7 +207,7 @@ async function openTopology(
   };
 }
 
-const loopback = ({ host, port }: { host: string; port: number }): LockNode => ({ host, port, db: 0 });
+const loopback = ({ host, port, password }: RedisServer): LockNode => ({ host, port, db: 0, password });
 
 const directNode = ({ direct, address }: RedisNodeHandle): LockNode =>
   lockNode(direct.path === undefined ? direct : address);
