@@ -8,7 +8,7 @@
 //   --short         a few seconds of each: shows that it works, too little to find a regression
 //
 // Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new failures, and a lock
-// that is slower than its references explain.
+// that is slower than its references explain. A shared runner is rarely quiet enough to rule out 5%, so interleaved runs may be inconclusive.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -39,12 +39,12 @@ mkdirSync(join(out, "baseline"), { recursive: true });
 const steps = [];
 
 step("Performance of the lock, base and head interleaved", "turns-lock", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round],
+  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, "--allow-inconclusive"],
   "--common",
   "lock --rate 6000 --faults none --job-time constant(2ms) --workers 2 --lock set-nx",
 ]);
 step("Performance of convergence, base and head interleaved", "turns-converge", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round],
+  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, "--allow-inconclusive"],
   "--common",
   "converge --crdt document --threads 1",
   ...["--threshold", "schedules=5"],

@@ -80,7 +80,8 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
     ? ` For the local file, write ./${file}.`
     : didYouMean(
         place,
-        registries[kind].map(({ name }) => name),
+        // The deliberately broken entries would fill the screen.
+        registries[kind].flatMap(({ name }) => (name.startsWith("broken") && !place.startsWith("broken") ? [] : name)),
       );
   throw new UsageError(`--${kind} ${place}: there is no such ${kind}.${hint}`, { code: "UNKNOWN_NAME" });
 }

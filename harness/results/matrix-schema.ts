@@ -16,6 +16,8 @@ const matrixCellSchema = z.object({
   reason: z.string(),
   /** The names of the checks that reported a finding for this lock and scenario. */
   checks: z.array(z.string()),
+  /** True if the user's own lock failed in a way that a correct lock prevents. That fails the run. */
+  isDefect: z.literal(true).optional(),
   /** How many times the lock ran in this scenario (`n`), and in how many of those runs it failed (`broke`). */
   n: z.int(),
   broke: z.int(),

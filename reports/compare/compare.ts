@@ -32,11 +32,11 @@ import {
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
-import { hasSameThroughputMethod } from "./older-rules.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
 import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
 import { compareSpeedOfStoredRuns } from "./stored-speed.ts";
 import { decideComparisonVerdict, isAdjustedForMachineSpeed } from "./verdict.ts";
+import { hasSameThroughputMethod } from "./without-best-case.ts";
 
 /** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */
 export type CompareMeta = Pick<
@@ -69,11 +69,14 @@ export function compareResults(
   const matches = matchBaseAndHeadMetrics(base, head);
   const pairs = matches.filter(isMeasuredInBothRuns).map((pair) => ungateFuzzerSpeed(pair, options));
   const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
+  const lacksRedis = [base, head].some((side) => side.kind === "lock" && side.lacksRedis);
+  const timings = options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options);
   const metrics = [
     ...pairBaseAndHeadLocks(base, head).flatMap((sides) =>
       prefixMetricsWithLockName(compareCountMetrics(sides, options.thresholds), sides),
     ),
-    ...(options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options)),
+    // Virtual time can show that a lock waits longer, but not that it is as fast as before.
+    ...timings.filter(({ verdict }) => !lacksRedis || (simulated && verdict === "regressed")),
   ];
   const leftOut = options.paired ? [] : describeUntested(base, head, metrics);
   const found = compareCorrectness(base, head);
@@ -89,7 +92,10 @@ export function compareResults(
   ];
   const notRun = listSubjectsMissingInHead(base, head);
   const hasNewFailure = correctness.some(({ fails }) => fails);
-  const conclusion = decideComparisonVerdict({ metrics, correctness, rounds, of: head.kind, head }, options);
+  const conclusion = decideComparisonVerdict(
+    { metrics, correctness, rounds, of: head.kind, head, lacksRedis },
+    options,
+  );
   return {
     schema: "harness.result/1",
     kind: "compare",

@@ -251,6 +251,8 @@ export const canFailOnSlowdown = ({ paired, simulated, gateUnpaired }: CompareOp
 
 /** A metric that exceeds its allowed ratio by this factor fails without the significance test. */
 const FAR_FACTOR = 2;
+/** With too few pairs for an interval, every pair must exceed the allowed ratio by this factor. */
+const FEW_PAIRS_FACTOR = 4;
 const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshold" };
 
 /**
@@ -262,7 +264,9 @@ function isFarWorse(one: MeasuredPair, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
   const canFail = by === "test" || pair.base.requests !== undefined || pair.base.isExtreme;
   if (!canFail || pair.base.hasTooFewSamples || !canFailOnSlowdown(options)) return false;
-  const isFar = (ends: LogRange) => harmOf(one, ends)[0] > Math.log(FAR_FACTOR * (1 + threshold));
+  const isFar = (ends: LogRange, factor = FAR_FACTOR) => harmOf(one, ends)[0] > Math.log(factor * (1 + threshold));
+  const hasFewPairs = options.paired && by === "test" && one.base.length > 1 && !Number.isFinite(shift.lo);
+  if (hasFewPairs && isFar(range, FEW_PAIRS_FACTOR)) return true;
   const inVirtualTime: LogRange = by === "test" ? [shift.estimate, shift.estimate] : range;
   return isFar([shift.lo, shift.hi]) || (options.simulated === true && isFar(inVirtualTime));
 }
@@ -306,8 +310,10 @@ export interface CompareOptions {
   thresholds?: RegressionThresholds;
   /** True for `--gate-unpaired`: a slowdown can fail the comparison even though base and head were not run interleaved. */
   gateUnpaired?: boolean;
-  /** True: an inconclusive comparison does not pass. */
+  /** True: unclear raw timings make a comparison of stored results inconclusive, even if the best-case cost is clear. */
   strict?: boolean;
+  /** True: an inconclusive comparison passes. */
+  allowInconclusive?: boolean;
   /** True for `--force`: compare the results even though their configurations make them incomparable. */
   force?: boolean;
   /** Whether two stored values of an option mean the same. Absent: the texts must be equal. */

@@ -1,5 +1,5 @@
 // Compares a lock's speed in two stored results, which may come from different machines. The best-case cost decides, and raw timings
-// fail only on a clear regression. older-rules.ts applies to runs without that cost.
+// fail only on a clear regression. without-best-case.ts applies to runs without that cost.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
@@ -17,8 +17,8 @@ import {
 } from "./lock-rules.ts";
 import { compareLongUse } from "./long-use.ts";
 import { findCounterpartInHeadRun, pairBaseAndHeadLocks } from "./losses.ts";
-import { compareTimingsByOlderRules, judgeByFactor } from "./older-rules.ts";
 import { hasSameFaultsAndServers } from "./seeds.ts";
+import { compareTimingsWithoutBestCase, judgeByFactor } from "./without-best-case.ts";
 
 /**
  * Compares the speed of two stored lock runs, relative to their reference timings if both have them. Otherwise, only a slowdown too
@@ -56,7 +56,7 @@ export function compareSpeedOfStoredRuns(
 function compareTimings(sides: BaseAndHeadMeasurements, options: CompareOptions): ComparedLockMetric[] {
   const { thresholds = {} } = options;
   const bestCases = compareBestCases(sides, thresholds);
-  if (bestCases.length === 0) return compareTimingsByOlderRules(sides, options);
+  if (bestCases.length === 0) return compareTimingsWithoutBestCase(sides, options);
   const isAlike = ranOnSameMachineType(sides) && !sides.some(wasMachineTooNoisy);
   const raw = compareRawTimings(sides, thresholds, ({ noise }) =>
     isAlike && !noise ? 1 : THRESHOLD_WIDENING_FACTORS.disturbed,

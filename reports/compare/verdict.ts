@@ -18,16 +18,18 @@ interface Compared {
   rounds: CompareResult["rounds"];
   of: RunResult["kind"];
   head: Pick<RunResult, "status">;
+  /** True if a run fell back to virtual time. */
+  lacksRedis?: boolean | undefined;
 }
 
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
 /**
- * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes, unless
- * `strict` is set. It never passes if the head was interrupted, or did not test what it must.
+ * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes only
+ * with `allowInconclusive`, and never if the head was interrupted, or did not test what it must.
  */
 export function decideComparisonVerdict(
-  { metrics, correctness, rounds, of, head }: Compared,
+  { metrics, correctness, rounds, of, head, lacksRedis }: Compared,
   options: CompareOptions,
 ): Conclusion {
   const having = (wanted: CorrectnessChange["change"]) => correctness.filter(({ change }) => change === wanted);
@@ -68,12 +70,14 @@ export function decideComparisonVerdict(
       "unknown",
       "The head run did not keep up with a load that the base run sustained. `compare --run` shows whether the machine is the cause.",
     );
-  if (head.status === "unknown" && !options.paired) return outcome("inconclusive", strictly(1, options), NO_VERDICT);
+  if (head.status === "unknown" && !options.paired)
+    return outcome("inconclusive", statusIfUnclear(1, options), NO_VERDICT);
+  if (lacksRedis) return outcome("inconclusive", statusIfUnclear(1, options), SPEED_NOT_MEASURED);
   const unknown = having("unknown").length;
   if (unknown > 0)
     return outcome(
       "inconclusive",
-      strictly(unknown, options),
+      statusIfUnclear(unknown, options),
       "A finding counts as fixed only if the head run passed under the same fault.",
     );
   if (betterMargins.length > 0)
@@ -86,13 +90,13 @@ export function decideComparisonVerdict(
   if (!worse && gated.some(({ verdict }) => verdict === "improved"))
     return outcome(
       "improved",
-      strictly(inconclusive.length, options),
+      statusIfUnclear(inconclusive.length, options),
       sentences([improvement(gated, inconclusive.length), left]),
     );
   if (worse || inconclusive.length > 0)
     return outcome(
       "inconclusive",
-      options.strict === true ? "unknown" : "passed",
+      statusIfUnclear(1, options),
       sentences([whyInconclusive(gated, rounds, options), left]),
     );
   if (gated.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
@@ -124,6 +128,9 @@ function whyNotNoise(regressed: readonly ComparedMetric[]): string {
 }
 
 const NO_VERDICT = "Some properties were not tested in the head run, so it may have undetected failures.";
+
+const SPEED_NOT_MEASURED =
+  "Speed was not compared, because a run found no Redis and used virtual time, in which computation takes no time. Install Redis, or give both runs --virtual to compare only round trips and sleeps.";
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
 
@@ -158,8 +165,8 @@ function outcome(verdict: Conclusion["verdict"], status: Status, statusReason: s
   return { verdict, status, statusReason };
 }
 
-function strictly(inconclusive: number, { strict = false }: CompareOptions): Status {
-  return strict && inconclusive > 0 ? "unknown" : "passed";
+function statusIfUnclear(inconclusive: number, { allowInconclusive = false }: CompareOptions): Status {
+  return inconclusive > 0 && !allowInconclusive ? "unknown" : "passed";
 }
 
 function improvement(gated: readonly ComparedMetric[], inconclusive: number): string {

@@ -279,7 +279,7 @@ export function renderBundleHtml(results: readonly Result[]): string {
   });
 }
 
-/** The headline for a bundle of passing reports. It mentions any inconclusive comparison, since that also counts as a pass. */
+/** The headline for a bundle of passing reports. It mentions any inconclusive comparison, which `--allow-inconclusive` lets pass. */
 function whyBundlePasses(results: readonly Result[]): string {
   const open = results.find((result) => result.kind === "compare" && result.verdict === "inconclusive");
   if (open === undefined) return "Nothing was found.";

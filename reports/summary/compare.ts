@@ -3,7 +3,7 @@ import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../ha
 import { isBestCase } from "../compare/best-case.ts";
 import { regressionThresholdOf } from "../compare/judge.ts";
 import { NOISY_MACHINE_NOTE, THRESHOLD_WIDENING_FACTORS } from "../compare/lock-rules.ts";
-import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/older-rules.ts";
+import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/without-best-case.ts";
 import {
   escapeAndTruncate,
   formatChange,
@@ -294,7 +294,7 @@ export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetri
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
 }
 
-/** Replaces "passed" where it would mislead: an inconclusive comparison passes, but proves nothing. */
+/** Replaces "passed" where it would mislead: with `--allow-inconclusive`, a comparison can pass and prove nothing. */
 export function comparisonVerdictLabel(result: CompareResult): string | undefined {
   if (result.calibration !== undefined) return "calibrated";
   return result.status === "passed" && result.verdict === "inconclusive" ? "inconclusive" : undefined;

@@ -170,7 +170,7 @@ function names(locks: readonly { name: string }[]): string {
 }
 
 /**
- * How one lock/scenario result affects the matrix's status. It `fails` the run if `--fail-on` selects it, or if a self-test expected
+ * How one lock/scenario result affects the matrix's status. It `fails` the run if it is a defect or `--fail-on` selects it, or if a self-test expected
  * another verdict. `open` leaves the run without a verdict.
  */
 export type MatrixCellStatusImpact = "fails" | "open" | "counts not";
@@ -190,8 +190,8 @@ export function matrixCellStatusImpacts({
   }
   const failOn = [config.failOn ?? []].flat();
   const onPurpose = deliberatelyBrokenLocks({ locks });
-  return ({ lock, verdict }) => {
-    if (failOn.includes(verdict) && !onPurpose.has(lock)) return "fails";
+  return ({ lock, verdict, isDefect }) => {
+    if (isDefect || (failOn.includes(verdict) && !onPurpose.has(lock))) return "fails";
     return status === "unknown" && verdict === "unknown" ? "open" : "counts not";
   };
 }

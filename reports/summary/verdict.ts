@@ -85,7 +85,10 @@ function speakByKind(result: Result): VerdictWording {
     }
     case "compare": {
       const word = comparisonVerdictLabel(result);
-      const settle = word === "inconclusive" ? suggestMoreComparisonRounds(result) : undefined;
+      const settle =
+        result.verdict === "inconclusive" && result.calibration === undefined
+          ? suggestMoreComparisonRounds(result)
+          : undefined;
       return {
         word,
         headline: compareHeadline(result, word === undefined),
@@ -119,7 +122,7 @@ const NEXT_AFTER_BASELINE =
   "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";
 
 /** Added to a matrix's verdict, because readers might otherwise take exit code 0 to mean that all locks passed. */
-const exitCodeSentence = "This does not fail the command. Use `--fail-on` to change that.";
+const exitCodeSentence = "Only a defect in your own lock fails the command. Use `--fail-on` to change that.";
 
 /** Whether a convergence run's status reason adds to its headline. False if replicas failed, or if a `--zoo` run has a verdict. */
 function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {

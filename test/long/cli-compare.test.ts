@@ -34,7 +34,7 @@ const twelve = (options: { seed: number; addedMs?: number; weather?: number }) =
 describe("harness compare on two stored results", () => {
   test("passes two runs of the same configuration, and writes an HTML report", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2 }) });
-    const { exitCode, result } = await compare(cwd, "base", "harness-results/head/result.json");
+    const { exitCode, result } = await compare(cwd, "base", "harness-results/head/result.json", "--allow-inconclusive");
     expect(exitCode).toBe(0);
     expect(["unchanged", "inconclusive"]).toContain(result?.verdict);
     expect(result?.correctness).toEqual([]);
@@ -46,14 +46,16 @@ describe("harness compare on two stored results", () => {
   test("shows a 3 ms slowdown, but fails on it only with --gate-unpaired", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2, addedMs: 3 }) });
     const shown = await compare(cwd, "base", "head");
-    expect(shown).toMatchObject({ exitCode: 0, result: { verdict: "inconclusive", paired: false } });
+    expect(shown).toMatchObject({ exitCode: 2, result: { verdict: "inconclusive", paired: false } });
     const p50 = shown.result?.metrics.find(({ metric }) => metric === "acquire.p50");
     expect(p50?.effect).toBeGreaterThan(3);
     expect(p50?.note).toContain("looks regressed, but the two runs were measured at different times");
     const gated = await compare(cwd, "base", "head", "--gate-unpaired");
     expect(gated).toMatchObject({ exitCode: 1, result: { verdict: "regressed" } });
     const wide = ["--threshold", "p50=900,p90=900,p99=900", "--threshold", "response.p50=900"];
-    expect(await compare(cwd, "base", "head", "--gate-unpaired", ...wide)).toMatchObject({ exitCode: 0 });
+    expect(await compare(cwd, "base", "head", "--gate-unpaired", "--allow-inconclusive", ...wide)).toMatchObject({
+      exitCode: 0,
+    });
   });
 
   test("corrects for machine speed with each run's PING timings, so a slower lock fails but a slower machine passes", async () => {
@@ -96,7 +98,10 @@ describe("harness compare on two stored results", () => {
   test("reads regression thresholds from the configuration file", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2, addedMs: 3 }) });
     const thresholds = { p50: 900, p90: 900, "acquire.p99": 900, "response.p99": "900" };
-    writeFileSync(join(cwd, "harness.config.json"), JSON.stringify({ compare: { thresholds, gateUnpaired: true } }));
+    writeFileSync(
+      join(cwd, "harness.config.json"),
+      JSON.stringify({ compare: { thresholds, gateUnpaired: true, allowInconclusive: true } }),
+    );
     const { exitCode, result } = await compare(cwd, "base", "head");
     expect(exitCode).toBe(0);
     expect(result?.metrics.find(({ metric }) => metric === "acquire.p99")?.threshold).toBe(9);
@@ -112,7 +117,7 @@ describe("harness compare on two stored results", () => {
     expect(readFileSync(join(folder, "report.md"), "utf8")).toContain("**1) Two workers held the same lock");
     expect(readdirSync(folder)).toContain("junit.xml");
     // With base and head swapped, the violation is reported as vanished and the comparison passes.
-    const mended = await compare(cwd, "head", "base");
+    const mended = await compare(cwd, "head", "base", "--allow-inconclusive");
     expect(mended.exitCode).toBe(0);
     expect(mended.result?.correctness[0]).toMatchObject({ change: "vanished" });
   });
@@ -123,7 +128,10 @@ describe("harness compare on two stored results", () => {
     const refused = await compare(cwd, "base", "head");
     expect(refused).toMatchObject({ exitCode: 64, result: undefined });
     expect(refused.stderr).toContain("workers: 4 vs. 8");
-    expect(await compare(cwd, "base", "head", "--force")).toMatchObject({ exitCode: 0, result: { comparable: false } });
+    expect(await compare(cwd, "base", "head", "--force", "--allow-inconclusive")).toMatchObject({
+      exitCode: 0,
+      result: { comparable: false },
+    });
     const kinds = await compare(cwd, "base", "other", "--force");
     expect(kinds.exitCode).toBe(64);
     expect(kinds.stderr).toContain("A lock result cannot be compared with a converge result");
@@ -151,7 +159,7 @@ describe("harness compare on two stored results", () => {
       }),
       other: written({ rate: "1201", ttl: "15s", jobTime: "3s", job: "webhook(a=1,b=3)", faults: ["none"] }),
     });
-    const same = await compare(cwd, "base", "same");
+    const same = await compare(cwd, "base", "same", "--allow-inconclusive");
     expect(same).toMatchObject({ exitCode: 0, result: { differences: [] } });
     const refused = await compare(cwd, "base", "other");
     expect(refused.exitCode).toBe(64);
@@ -180,7 +188,7 @@ describe("harness compare on two stored results", () => {
 
   test("compares the metrics of two harness bench results", async () => {
     const cwd = stored({ base: benchResult(), head: benchResult() });
-    const { exitCode, result } = await compare(cwd, "base", "head");
+    const { exitCode, result } = await compare(cwd, "base", "head", "--allow-inconclusive");
     expect(exitCode).toBe(0);
     expect(result?.metrics.length).toBeGreaterThan(0);
   });
@@ -245,16 +253,16 @@ describe("harness compare running two builds alternately", () => {
     expect(calls(cwd)).toHaveLength(40);
   });
 
-  test("reports a 3 ms slowdown as inconclusive if a second batch of runs lacks it, and exits with 2 under --strict", async () => {
+  test("reports a 3 ms slowdown as inconclusive if a second batch of runs lacks it", async () => {
     const cwd = builds({ addedMs: 3, onlyFirst: 10 });
-    const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10", "--strict");
+    const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10");
     expect(exitCode).toBe(2);
     expect(result).toMatchObject({ verdict: "inconclusive", status: "unknown", confirmed: false });
   });
 
   test("says how many pairs of runs are required when --pairs is too low", async () => {
-    const { exitCode, result } = await compare(builds({ addedMs: 3 }), "--run", "base", "head", "--pairs", "4");
-    expect(exitCode).toBe(0);
+    const { exitCode, result } = await compare(builds({ addedMs: 0.5 }), "--run", "base", "head", "--pairs", "4");
+    expect(exitCode).toBe(2);
     expect(result?.statusReason).toContain("requires 9");
   });
 

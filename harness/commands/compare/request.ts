@@ -45,6 +45,8 @@ export async function makeCompareRequest(
       thresholds: thresholdsOf(values.threshold),
       gateUnpaired: values.gateUnpaired,
       strict: values.strict,
+      // A calibration measures the noise, and judges nothing.
+      allowInconclusive: values.allowInconclusive || values.calibrate,
       force: values.force,
       sameOption: isSameOptionValue,
     },
@@ -104,6 +106,11 @@ function refuseImpossible({ values, origins }: CompareFlags): void {
   );
   if (pointless !== undefined) {
     throw invalidOptionsError(`--${pointless} works only with --run or --calibrate. Add one of them.`);
+  }
+  if (values.strict && values.allowInconclusive) {
+    throw invalidOptionsError(
+      "--strict demands a clear result, and --allow-inconclusive does not. Remove one of them.",
+    );
   }
   if (runs && values.gateUnpaired) {
     throw invalidOptionsError("--gate-unpaired applies only to two stored results. Remove it.");
@@ -170,7 +177,6 @@ export function parseBaseOrHeadArgument(text: string, common: string | undefined
     label,
     kind,
     bin: build ?? resolveDistFile("harness/cli/bin.js"),
-    foreign: build !== undefined,
     args,
     cwd: own.project ?? shared.project,
   };

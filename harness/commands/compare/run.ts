@@ -54,8 +54,6 @@ export interface ComparisonSide {
   kind: ComparedCommandName;
   /** The absolute path of the `harness` executable to run. */
   bin: string;
-  /** True if the user named another Holdfast build to run, which may lack some of this version's options. */
-  foreign: boolean;
   /** The working directory of the base or head run. Default: that of `harness compare`. */
   cwd?: string | undefined;
   /** The command-line options of the base or head run, excluding those that `harness compare` sets itself. */
@@ -154,8 +152,7 @@ async function refuseUnplannable(
 ): Promise<void> {
   // This folder is never made, because --dry-run writes nothing.
   const folder = join(tmpdir(), "holdfast-planned");
-  const plan = async (side: ComparisonSide) =>
-    await planRound({ side: await withoutControls(side, context), seed: 1, roundMs, folder }, context);
+  const plan = (side: ComparisonSide) => planRound({ side, seed: 1, roundMs, folder }, context);
   const planned = await Promise.allSettled([plan(base), plan(head)]);
   for (const each of planned) if (each.status === "rejected") throw each.reason;
 }
@@ -333,7 +330,6 @@ async function* playPairs(
   plan: PairPlan,
   { folder, progress, startedMs, ...context }: PairContext,
 ): AsyncGenerator<PlayedPair> {
-  const [base, head] = [await withoutControls(plan.base, context), await withoutControls(plan.head, context)];
   for (let index = 0; index < plan.pairs && !context.signal.aborted; index++) {
     const number = plan.firstNumber + index;
     const results: Partial<PlayedPair> = {};
@@ -346,7 +342,7 @@ async function* playPairs(
           elapsedMs,
           totalMs: done > 0 ? (elapsedMs / done) * plan.totalRounds : undefined,
         });
-        const side = name === "base" ? base : head;
+        const side = plan[name];
         const result = await runSide(
           {
             side,
@@ -380,16 +376,6 @@ export function baseHeadRunOrder(number: number): readonly ("base" | "head")[] {
   return number % 2 === 1 ? ["base", "head"] : ["head", "base"];
 }
 
-/**
- * Skips the no-lock baselines of a compared lock run, if its Holdfast build supports `--no-control`. They take two thirds of the
- * time, and are the same for base and head.
- */
-async function withoutControls(side: ComparisonSide, context: ProcessContext): Promise<ComparisonSide> {
-  if (side.kind !== "lock") return side;
-  if (side.foreign && !(await hasOption(side, "--no-control", context))) return side;
-  return { ...side, args: [...side.args, "--no-control"] };
-}
-
 interface RoundOrder {
   side: ComparisonSide;
   seed: number;
@@ -418,17 +404,9 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
   return result;
 }
 
-/** Whether a Holdfast build lists this flag in its help. The compared builds may be different versions. */
-async function hasOption(side: ComparisonSide, flag: string, context: ProcessContext): Promise<boolean> {
-  // Pass both flags, because older releases lack --help-all and list every option under --help.
-  const { stdout } = await run(side, ["--help", "--help-all"], context);
-  return stdout.includes(flag);
-}
-
-/** Validates the base's or head's options by running them with --dry-run. Skipped if that Holdfast build lacks the flag. */
+/** Validates the base's or head's options by running them with --dry-run. */
 async function planRound(order: RoundOrder, context: ProcessContext): Promise<void> {
   const { side } = order;
-  if (side.foreign && !(await hasOption(side, "--dry-run", context))) return;
   const ended = await run(side, [...side.args, ...roundArgs(order), "--dry-run"], context);
   context.signal.throwIfAborted();
   if (ended.code !== 0) throw failureOf(side, ended.code, ended.stderr);
@@ -439,7 +417,8 @@ function roundArgs({ side, seed, roundMs, folder }: RoundOrder): string[] {
   const length = formatDurationMs(roundMs);
   switch (side.kind) {
     case "lock":
-      return ["--rounds", "1", "--duration", length, "--seed", String(seed), ...each];
+      // The baselines without a lock take two thirds of the time, and are the same for base and head.
+      return ["--no-control", "--rounds", "1", "--duration", length, "--seed", String(seed), ...each];
     case "converge": {
       const counted = side.args.some((word) => /^--(schedules|exhaustive|zoo|index)\b/.test(word));
       return [...(counted ? [] : ["--time", length]), "--seed", String(seed), ...each];

@@ -49,7 +49,11 @@ export const compareOptions = {
     summary:
       "Raises or lowers the slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",
   }),
-  strict: flag({ group: verdict, summary: "Exit with code 2 if the result is inconclusive" }),
+  allowInconclusive: flag({ group: verdict, summary: "Exit with code 0 instead of 2 if the result is inconclusive" }),
+  strict: flag({
+    group: verdict,
+    summary: "For stored results: unclear raw timings also make the result inconclusive",
+  }),
   force: flag({ group: verdict, summary: "Compare even if the load, the faults or the versions differ" }),
   gateUnpaired: flag({
     group: verdict,
@@ -213,6 +217,7 @@ export const matrixOptions = {
   failOn: listOption({
     group: course,
     type: oneOf("broke", "hung", "unknown"),
-    summary: "Exit with code 1 if a matrix cell has this verdict. Locks that are broken on purpose do not count",
+    summary:
+      "Also exit with code 1 if a matrix cell has this verdict, even for a built-in lock or a failure that no lock can prevent. Locks that are broken on purpose do not count",
   }),
 } as const;

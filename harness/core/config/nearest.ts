@@ -12,9 +12,6 @@ export function nearestName(written: string, names: Iterable<string>): string | 
   return best !== undefined && isNear(wanted, best.toLowerCase(), bestDistance) ? best : undefined;
 }
 
-/** A longer list of names is not read. */
-const MAX_LISTED_NAMES = 25;
-
 /**
  * Builds the suffix of an "unknown name" error, which starts with a space: the nearest name, or the names that contain the
  * written one as a word, or else the valid names.
@@ -25,8 +22,7 @@ export function didYouMean(written: string, names: Iterable<string>): string {
   if (containing.length > 1) return ` Did you mean one of ${containing.slice(0, 5).join(", ")}?`;
   const nearest = nearestName(written, all) ?? containing[0];
   if (nearest !== undefined) return ` Did you mean "${nearest}"?`;
-  const more = all.length > MAX_LISTED_NAMES ? `, and ${all.length - MAX_LISTED_NAMES} more` : "";
-  return all.length > 0 ? ` There is: ${all.slice(0, MAX_LISTED_NAMES).join(", ")}${more}.` : "";
+  return all.length > 0 ? ` There is: ${all.join(", ")}.` : "";
 }
 
 /** Names are near if at most a third of the letters (or one) differ, if letters are swapped, or if they begin alike. */

@@ -10,7 +10,7 @@ export type MatrixMeta = Pick<
 > & {
   /** Why the run was cut short, if it was. */
   interrupted?: string | undefined;
-  /** Verdicts that fail the run. Locks that are broken on purpose never do. */
+  /** Verdicts that fail the run, as a defect in the user's own lock always does. Locks that are broken on purpose never do. */
   failOn: readonly MatrixCell["verdict"][];
   /** Returns the command line that reruns one lock in one scenario. */
   replayOf(lock: MatrixLock, scenario: Scenario): string;
@@ -49,7 +49,9 @@ export function assembleMatrixResult({
   const { failOn, interrupted, id, startedAt, durationMs, seed, argv, config, replay, tool, environment, warnings } =
     meta;
   const failing = cells.filter(
-    (cell) => failOn.includes(cell.verdict) && locks.find(({ name }) => name === cell.lock)?.family !== "broken",
+    (cell) =>
+      cell.isDefect ||
+      (failOn.includes(cell.verdict) && locks.find(({ name }) => name === cell.lock)?.family !== "broken"),
   );
   const status = statusOf({
     interrupted,
@@ -121,6 +123,7 @@ function cellOf(
     verdict: worst.verdict,
     reason: `${worst.reason}${some}`,
     checks: [...new Set([worst, ...bad].flatMap(({ checks }) => checks))],
+    ...(ran.some(({ isDefect }) => isDefect) && { isDefect: true }),
     n: judged === 0 ? ran.length : judged,
     broke: bad.length,
     durationMs: ran.reduce((sum, { durationMs }) => sum + durationMs, 0),
@@ -153,7 +156,10 @@ function statusOf({
   if (failing.length > 0) {
     const named = failing.slice(0, 5).map(({ lock, scenario, verdict }) => `${lock} in ${scenario} ${verdict}`);
     const more = failing.length > 5 ? ` and ${failing.length - 5} more` : "";
-    return { status: "failed", statusReason: `--fail-on ${failOn.join(",")}: ${named.join("; ")}${more}.` };
+    const rule = failing.every(({ isDefect }) => isDefect)
+      ? "A correct lock passes these cases"
+      : `--fail-on ${failOn.join(",")}`;
+    return { status: "failed", statusReason: `${rule}: ${named.join("; ")}${more}.` };
   }
   const unjudged = whyNoVerdict(cells);
   if (unjudged !== undefined) return { status: "unknown", statusReason: unjudged };

@@ -130,6 +130,8 @@ export interface MatrixCellOutcome {
   checks: readonly string[];
   /** The findings that count against the lock. */
   findings: readonly Finding[];
+  /** True if the user's own lock failed in a way that a correct lock prevents. */
+  isDefect?: true | undefined;
   /** The faults of the round as they happened; absent where nothing was found. */
   faults?: readonly FaultTimeSpan[];
   durationMs: number;

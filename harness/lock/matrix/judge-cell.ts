@@ -1,6 +1,7 @@
 import type { ArmRound, Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import { indexRoundEvents } from "../../history/round-index.ts";
 import { capitalizeFirstWord, groupByCause } from "../../results/causes.ts";
@@ -27,7 +28,11 @@ export function judgeMatrixCell({ plan, scenario, armRounds, durationMs }: CellR
   switch (verdictOf(properties)) {
     case "failed": {
       const faults = selectTimelineFaults(armRounds, plan.roundMs);
-      return { verdict: hung ? "hung" : "broke", reason: describeFindings(findings), ...outcome, faults };
+      // The table also shows what no lock can prevent. Judging again as a search does leaves only the defects.
+      const isOwn = plan.arms.some(({ lock }) => !isBuiltInWorkload(lock));
+      const excused = isOwn && judgeLock({ plan: { ...plan, excusesLimits: true }, armRounds }, { scenario });
+      const isDefect = (excused && verdictOf(excused.properties) === "failed") || undefined;
+      return { verdict: hung ? "hung" : "broke", reason: describeFindings(findings), ...outcome, faults, isDefect };
     }
     case "unknown":
       return {

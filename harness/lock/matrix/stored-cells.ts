@@ -21,6 +21,7 @@ const outcomeSchema = z.object({
   reason: z.string(),
   checks: z.array(z.string()),
   findings: z.array(findingSchema),
+  isDefect: z.literal(true).optional(),
   faults: z.array(faultTimeSpanSchema).optional(),
   durationMs: z.number(),
 });
@@ -52,12 +53,13 @@ export function readMatrixCellOutcome(folder: string, cell: LockScenarioCell): M
   if (!existsSync(file)) return undefined;
   const parsed = outcomeSchema.safeParse(tryReadJsonFile(file));
   if (!parsed.success || parsed.data.seed !== cell.seed) return undefined;
-  const { verdict, reason, checks, findings, faults, durationMs } = parsed.data;
+  const { verdict, reason, checks, findings, isDefect, faults, durationMs } = parsed.data;
   return {
     verdict,
     reason,
     checks,
     findings: findings as MatrixCellOutcome["findings"],
+    isDefect,
     durationMs,
     ...(faults === undefined ? {} : { faults }),
   };

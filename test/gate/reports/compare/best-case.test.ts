@@ -81,6 +81,6 @@ test("if either run has no best-case latency, a comparison uses the latencies me
 test("if the head run's best-case latency was noisy, a comparison fails only for a larger increase in its median", () => {
   const idle = run({ p50Ms: 0.17, p99Ms: 0.2, referenceMs: 0.112 });
   const noisy = (p50Ms) => run({ passes: 4, p50Ms, p99Ms: 3.78, noiseMs: 5, referenceMs: 0.31 }, BUSY);
-  expect(judge(idle, noisy(0.65))).toMatchObject({ status: "passed", verdict: "inconclusive" });
+  expect(judge(idle, noisy(0.65))).toMatchObject({ status: "unknown", verdict: "inconclusive" });
   expect(regressed(judge(idle, noisy(1)))).toEqual(["bestCase.p50"]);
 });

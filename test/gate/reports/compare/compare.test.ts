@@ -59,9 +59,9 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
   it("a comparison with too few rounds is inconclusive, and says how many are required", () => {
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 4 }),
-      noisyLockResult({ seed: 2, rounds: 4, addedMs: 3 }),
+      noisyLockResult({ seed: 2, rounds: 4, addedMs: 0.5 }),
     );
-    expect(result).toMatchObject({ verdict: "inconclusive", status: "passed", rounds: { base: 4, needed: 9 } });
+    expect(result).toMatchObject({ verdict: "inconclusive", status: "unknown", rounds: { base: 4, needed: 9 } });
     expect(result.statusReason).toContain("requires 9");
     expect(metric(result, "acquire.p50").note).toBe("not enough rounds");
   });
@@ -125,10 +125,13 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
     expect(metric(loose, "response.p50").threshold).toBe(0.05);
   });
 
-  it("a comparison of noisy runs is UNKNOWN with --strict", () => {
+  it("a comparison of noisy runs passes only with --allow-inconclusive", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 11, noise: 0.5 });
-    expect(compared(loud(1), loud(2))).toMatchObject({ verdict: "inconclusive", status: "passed" });
-    expect(compared(loud(1), loud(2), { strict: true })).toMatchObject({ verdict: "inconclusive", status: "unknown" });
+    expect(compared(loud(1), loud(2))).toMatchObject({ verdict: "inconclusive", status: "unknown" });
+    expect(compared(loud(1), loud(2), { allowInconclusive: true })).toMatchObject({
+      verdict: "inconclusive",
+      status: "passed",
+    });
   });
 });
 
@@ -165,12 +168,12 @@ describe("comparing runs with only 20 requests per round", () => {
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     expect(metric(result, "acquire.p90")).toMatchObject({ gated: true, note: "far beyond the threshold" });
     expect(regressionNeedsConfirmation(result)).toBe(true);
-    expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("passed");
+    expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("unknown");
   });
 
   it("a doubled tail latency makes the comparison inconclusive, and the terminal, Markdown, HTML and JUnit reports show it", () => {
     const result = compared(short(), slowTail(2));
-    expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
+    expect(result).toMatchObject({ verdict: "inconclusive", status: "unknown" });
     expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)?%.* may be noise/);
     expect(metric(result, "acquire.p90")).toMatchObject({
       gated: false,
@@ -179,19 +182,16 @@ describe("comparing runs with only 20 requests per round", () => {
     });
     for (const reporter of ["terminal", "markdown", "html", "junit"])
       expect(reported(reporter, result), reporter).toMatch(/acquire p90/);
-    expect(reported("github", result)).toBe("");
-    expect(compared(short(), slowTail(2), { strict: true }).status).toBe("unknown");
+    expect(reported("github", result)).toMatch(/^::warning /);
     // A faster tail does not make the verdict inconclusive.
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
   });
 
-  it("a comparison reports a drastic slowdown even if there are too few rounds for a verdict", () => {
+  it("a comparison fails for a drastic slowdown, even with few rounds", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
-    expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
+    expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     expect(compareHeadline(result)).toContain("acquire p50 100 times");
-    expect(result.statusReason).toContain(
-      "Not enough rounds: 3 pairs after the warm-up. Detecting a change in 3 metrics requires 7",
-    );
+    expect(regressionNeedsConfirmation(result)).toBe(true);
   });
 
   it("a comparison uses the median sample count per round, so one small round excludes no metric", () => {
@@ -286,7 +286,7 @@ describe("comparing correctness", () => {
     expect(compared(broken, lockResult(), { paired: false }).correctness).toMatchObject([
       { change: "vanished", fails: false },
     ]);
-    const both = compared(broken, broken, { paired: false });
+    const both = compared(broken, broken, { paired: false, allowInconclusive: true });
     expect(both.correctness).toMatchObject([{ change: "remained", fails: false }]);
     expect(both.status).toBe("passed");
   });
@@ -394,7 +394,7 @@ describe("the second batch of rounds that a comparison runs to confirm a regress
       confirmed: true,
     });
     const back = confirmComparison(first, unchangedComparison(), { paired: true });
-    expect(back).toMatchObject({ verdict: "inconclusive", status: "passed", confirmed: false });
+    expect(back).toMatchObject({ verdict: "inconclusive", status: "unknown", confirmed: false });
     expect(metric(back, "acquire.p50").note).toContain("a second measurement did not confirm");
   });
 
@@ -465,13 +465,13 @@ describe("comparing two stored runs", () => {
       config: { ...result.config, queueOn: place },
     });
     const [base, head] = [queueOn("own", simulated()), queueOn("lock", simulated({ change: 0.5 }))];
-    expect(compared(base, head, stored)).toMatchObject({ comparable: true, status: "passed" });
+    expect(compared(base, head, stored)).toMatchObject({ comparable: true, status: "unknown" });
     expect(compared({ ...base, replay: `${base.replay} --queue-on own` }, head, stored).comparable).toBe(false);
   });
 
   it("a comparison of stored real-time runs labels its spread as a range, not as a 95% CI", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
-    expect(result.status).toBe("passed");
+    expect(result.status).toBe("unknown");
     expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");
     expect(reported("markdown", result)).not.toContain("(95% CI)");
   });
@@ -481,6 +481,6 @@ describe("comparing two stored runs", () => {
     expect(more.status).toBe("failed");
     expect(metric(more, "commands")).toMatchObject({ base: 4, head: 5, verdict: "regressed" });
     expect(compared(sending(4, 4, 4), sending(5, 9, 7), stored).status).toBe("failed");
-    expect(compared(sending(4, 6, 4), sending(7, 9, 7), stored).status).toBe("passed");
+    expect(compared(sending(4, 6, 4), sending(7, 9, 7), stored).status).toBe("unknown");
   });
 });

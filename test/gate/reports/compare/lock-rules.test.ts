@@ -33,13 +33,13 @@ test.each([
   "if the head lock run differs from the base run by %j, a comparison reports regressions in the metrics %j",
   (head, expected) => {
     const result = compareResultSchema.parse(judge({}, head));
-    expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
+    expect([result.status === "failed", regressed(result)]).toEqual([expected.length > 0, expected]);
   },
 );
 
 test.each([
   [2, 5, "passed"],
-  [35, 55, "passed"],
+  [35, 55, "unknown"],
   [2, 62, "failed"],
 ])("if duplicate jobs go from %d to %d, the comparison's status is %s", (before, after, status) => {
   expect(judge({ duplicated: before }, { duplicated: after }).status).toBe(status);
@@ -47,7 +47,7 @@ test.each([
 
 test("a comparison's timings are inconclusive if the machine stalled during the benchmark, and the reason says so", () => {
   expect(judge({}, { slower: 1.65, disturbedShare: 0.9 })).toMatchObject({
-    status: "passed",
+    status: "unknown",
     verdict: "inconclusive",
     statusReason: expect.stringContaining("The machine disturbed a latency benchmark"),
   });

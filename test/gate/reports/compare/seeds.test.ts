@@ -48,7 +48,7 @@ test("in virtual time, a slower lock fails a comparison of runs with different s
   });
   const statusOf = (head) => compared(virtual(1, stop(1), 0), head, stored).status;
   const heads = [virtual(2, stop(2), 0), virtual(2, stop(2), 2), virtual(2, "latency(base=2ms)", 2)];
-  expect(heads.map(statusOf)).toEqual(["passed", "failed", "passed"]);
+  expect(heads.map(statusOf)).toEqual(["passed", "failed", "unknown"]);
 });
 
 test("in a comparison across seeds, a missing divergence does not count as fixed, and a new one fails", () => {

@@ -51,7 +51,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     expect(describeDetectableSlowdowns(same)).toEqual([
       expect.stringMatching(/Failure thresholds: acquire p10 \+0.16 ms, throughput −60%/),
     ]);
-    expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
+    expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["unknown", "failed"]);
   });
 
   test("a comparison of stored runs warns of a --threshold that is too low to apply", () => {
@@ -63,7 +63,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
 
   test("a comparison of stored runs is inconclusive if a metric is much worse in every round, but within its threshold", () => {
     const { status, verdict, metrics } = judge({}, { tailSleepMs: 1.2 });
-    expect([status, verdict]).toEqual(["passed", "inconclusive"]);
+    expect([status, verdict]).toEqual(["unknown", "inconclusive"]);
     expect(metrics.filter(({ looksWorse }) => looksWorse).map(({ metric }) => metric)).toEqual(["acquire.p90"]);
   });
 
@@ -84,7 +84,7 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
   });
 
   test("for stored runs that did not record machine stalls, --threshold can raise a regression limit but not lower it", () => {
-    expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("passed");
+    expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("unknown");
     expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
   });
 
@@ -122,9 +122,9 @@ describe("comparing with a stored run that did not time plain Redis round trips"
   );
 
   test.each([
-    [1, 19, "passed"],
+    [1, 19, "unknown"],
     [1, 21, "failed"],
-    [0.1, 5, "passed"],
+    [0.1, 5, "unknown"],
   ])(
     "without data on machine speed, a latency change from %s ms to %s ms gives the comparison status %s",
     (before, after, status) => {
@@ -132,10 +132,10 @@ describe("comparing with a stored run that did not time plain Redis round trips"
     },
   );
 
-  test("without data on machine speed, a comparison in which only one round is slow passes as inconclusive", () => {
+  test("without data on machine speed, a comparison in which only one round is slow is inconclusive", () => {
     const head = run(older);
     head.arms.at(-1).rounds[0] = run({ ...older, sleepMs: 200 }).arms.at(-1).rounds[0];
-    expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "passed", verdict: "inconclusive" });
+    expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "unknown", verdict: "inconclusive" });
   });
 });
 
@@ -165,7 +165,7 @@ describe("comparing the tail latency of two stored runs", () => {
     const head = run(benchmark);
     head.latency[0].slices[0] = run({ ...benchmark, tailSleepMs: 100 }).latency[0].slices[0];
     expect(compared(run(benchmark), head, { paired: false })).toMatchObject({
-      status: "passed",
+      status: "unknown",
       verdict: "inconclusive",
     });
   });

@@ -9,7 +9,7 @@ const NO_MODES = {
   output: "json quiet color printConfig dryRun showOutput write inspect break",
   "shipped subjects only": "zoo selfTest",
   "more or fewer faults and rules":
-    "renews copies overlap symmetry bail allowFaultsOnExternal allowSaturation real strict force gateUnpaired calibrate",
+    "renews copies overlap symmetry bail allowFaultsOnExternal allowSaturation real strict allowInconclusive force gateUnpaired calibrate",
   "the shape of the work": "jobName queuePrefix jobOptions header data jobs rate",
 };
 

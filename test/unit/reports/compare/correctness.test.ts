@@ -55,11 +55,14 @@ test.each<[string, string, RunResult]>([
   ["converge", "unknown", convergeResult()],
   ["lock", "passed", lock],
 ])(
-  "an UNKNOWN head run makes a comparison inconclusive, and UNKNOWN with --strict (harness %s, status without --strict: %s)",
+  "an UNKNOWN head run makes a comparison UNKNOWN (harness %s, status with --allow-inconclusive: %s)",
   (_, status, base) => {
     const head = { ...base, status: "unknown" as const };
-    expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
-    expect(compared(base, head, { paired: false, strict: true }).status).toBe("unknown");
+    expect(compared(base, head, { paired: false, allowInconclusive: true })).toMatchObject({
+      verdict: "inconclusive",
+      status,
+    });
+    expect(compared(base, head, { paired: false }).status).toBe("unknown");
   },
 );
 

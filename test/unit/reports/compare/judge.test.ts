@@ -126,7 +126,12 @@ test.each([
 );
 
 test("a metric's change has no confidence interval if there are too few pairs of rounds", () => {
-  expect(judge(pair([100, 100], [900, 901]))).toMatchObject({ verdict: "inconclusive", lo: null, hi: null });
+  expect(judge(pair([100, 100], [400, 901]))).toMatchObject({ verdict: "inconclusive", lo: null, hi: null });
+});
+
+test("few pairs fail if each is far worse", () => {
+  expect(judge(pair([100, 100], [900, 901])).verdict).toBe("regressed");
+  expect(judge(pair([100], [900])).verdict).toBe("inconclusive");
 });
 
 test.each([

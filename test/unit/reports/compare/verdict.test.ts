@@ -32,6 +32,7 @@ test.each([
   [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 of 2 metrics regressed"],
   [{ head: { status: "interrupted" } }, "inconclusive unknown unknown", "was interrupted"],
   [{ correctness: [row("unknown"), row("improved")] }, "inconclusive passed unknown", "fixed only if"],
+  [{ metrics: [metric("unchanged")], lacksRedis: true }, "inconclusive passed unknown", /^Speed was not compared/],
   [{ correctness: [row("improved")] }, "improved passed passed", "1 safety margin improved"],
   [{ metrics: [metric("improved"), metric("unchanged")] }, "improved passed passed", /1 of 2 metrics improved\.$/],
   [{ metrics: [metric("improved"), open(noisy)] }, "improved passed unknown", "improved. Inconclusive: 1 other metric"],
@@ -55,10 +56,13 @@ test.each([
     /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
 ])(
-  "a comparison's verdict and status follow from its changed findings and metrics (%j: verdict, status and --strict status are '%s')",
+  "a comparison's verdict and status follow from its changed findings and metrics (%j: verdict, status with --allow-inconclusive and default status are '%s')",
   (given, expected, reason) => {
-    const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), paired);
-    const strictly = decideComparisonVerdict(comparison(given), { ...paired, strict: true }).status;
+    const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), {
+      ...paired,
+      allowInconclusive: true,
+    });
+    const strictly = decideComparisonVerdict(comparison(given), paired).status;
     expect(`${verdict} ${status} ${strictly}`).toBe(expected);
     expect(statusReason).toMatch(reason);
   },

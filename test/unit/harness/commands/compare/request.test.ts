@@ -27,7 +27,6 @@ describe("a BASE or HEAD argument of compare --run", () => {
     expect(side("--lock set-nx --ttl 2s")).toMatchObject({
       kind: "lock",
       args: ["--lock", "set-nx", "--ttl", "2s"],
-      foreign: false,
       label: "--lock set-nx --ttl 2s",
     });
     expect(side("converge --crdt document").kind).toBe("converge");
@@ -39,7 +38,7 @@ describe("a BASE or HEAD argument of compare --run", () => {
 
   it("the base or head of compare --run can be a Holdfast checkout or its bin.js", () => {
     const bin = join(cwd, "base", "dist", "harness", "cli", "bin.js");
-    expect(side("base")).toMatchObject({ bin, foreign: true, args: [] });
+    expect(side("base")).toMatchObject({ bin, args: [] });
     expect(side(`${bin} converge --regions 4`)).toMatchObject({ bin, kind: "converge", args: ["--regions", "4"] });
   });
 
@@ -50,7 +49,6 @@ describe("a BASE or HEAD argument of compare --run", () => {
   it("compare --run puts the --common options before the base's or head's own options", () => {
     expect(side("base", "lock --rate 600").args).toEqual(["--rate", "600"]);
     expect(side("--ttl 2s", "base --rate 600")).toMatchObject({
-      foreign: true,
       args: ["--rate", "600", "--ttl", "2s"],
     });
     expect(side("", "converge --regions 4").label).toBe("converge --regions 4");

@@ -1,5 +1,5 @@
-// The rules for comparing the speed of stored lock runs that have no best-case cost: those from before 0.9, and those without a
-// latency benchmark. Runs that recorded machine stalls are judged by their raw timings, and the others by fixed factors.
+// The rules for comparing the speed of stored lock runs that have no best-case cost: virtual runs, sweeps, and others without
+// that benchmark. Runs that recorded machine stalls are judged by their raw timings, and the others by fixed factors.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
@@ -138,7 +138,7 @@ const FIGURES: readonly ReferencedFigure[] = [
 ];
 
 /** Compares the timings of two runs of a lock, at least one of which has no best-case cost. */
-export function compareTimingsByOlderRules(
+export function compareTimingsWithoutBestCase(
   sides: BaseAndHeadMeasurements,
   options: CompareOptions,
 ): ComparedLockMetric[] {
