@@ -178,16 +178,65 @@ test("sync code gets a template", async () => {
   expect(formatScan(await scanProject(cwd), cwd)).toMatch(/uses yjs, in src\/doc.ts.*my-replicas.*sync-websocket/s);
 });
 
+const COUNTER_FUNCTIONS = `// A counter with a slot for each replica.
+export const empty = () => ({});
+export const increment = (slots, replica, amount) => ({ ...slots, [replica]: (slots[replica] ?? 0) + amount });
+export const total = (slots) => Object.values(slots).reduce((sum, count) => sum + count, 0);
+export const merge = (a, b) => ({ ...a, ...Object.fromEntries(Object.keys(b).map((id) => [id, Math.max(a[id] ?? 0, b[id])])) });`;
+const WALL_CLOCK_CLASS = `type State = [text: string, at: number];
+export class LwwText {
+  state: State = ["", 0];
+  constructor(readonly peer: string) {}
+  get value() { return this.state[0]; }
+  set(text: string) { this.state = [text, Date.now()]; }
+  merge(state: State) { if (state[1] > this.state[1]) this.state = state; }
+}`;
+const COMMONJS_SET = `class GSet {
+  constructor() { this.all = new Set(); }
+  add(element) { this.all.add(element); return this; }
+  values() { return [...this.all].sort(); }
+  merge(other) { for (const element of other.all) this.add(element); }
+}
+module.exports = GSet;`;
+
+test.each([
+  ["src/likes.mjs", 0, COUNTER_FUNCTIONS],
+  ["src/text.ts", 1, WALL_CLOCK_CLASS],
+  ["set.cjs", 0, COMMONJS_SET],
+])("the definition for the CRDT in %s runs, and exits with %d", async (name, code, source) => {
+  const cwd = project({ [name]: source });
+  const text = formatScan(await scanProject(cwd), cwd);
+  const [, path, definition] = /save this as (\S+), .*?\n(.*\}\);)/s.exec(text);
+  writeFileSync(join(cwd, path), definition);
+  const args = ["converge", "--crdt", `./${path}`, "--schedules", "30", "--threads", "1", "--seed", "1"];
+  const { exitCode, stdout, stderr } = await startHarness(args, cwd);
+  expect(exitCode, text + stdout + stderr).toBe(code);
+  expect(text.includes("hybrid logical clock")).toBe(code === 1);
+});
+
+test.each([
+  ["an async function", LOCK],
+  ["a method", `export default { async acquire(key) { return redis.set(key, 1, "PX", 9, "NX"); } };`],
+  [
+    "no telling name",
+    `exports.once = async (key, run) => { if (await redis.set(key, 1, "NX")) try { await run(); } finally { redis.del(key); } };`,
+  ],
+])("a lock in a file of any name is found: %s", async (_, source) => {
+  const commands = await listCommands({ "package.json": manifest(["not-installed"]), "util.js": source });
+  expect(commands).toEqual(["explore --lock ./util.js"]);
+});
+
 test("look-alikes are not listed, and the scan says what it looked for", async () => {
   const cwd = project({
     "thread.js": 'import { Worker } from "node:worker_threads"; new Worker("./task.js");',
     "block-list.js": 'export const blockUser = (id) => redis.set(id, 1, "NX");',
+    "settings.js": "export const merge = (defaults, given) => ({ ...defaults, ...given });",
     "test/lock.test.js": LOCK,
     "dist/lock.js": LOCK,
     "broken.ts": `${BULLMQ} new Worker(((`,
     "package.json": "[",
   });
-  expect(formatScan(await scanProject(cwd), cwd)).toMatch(/^Nothing to test was found in 4 source files.*BullMQ/s);
+  expect(formatScan(await scanProject(cwd), cwd)).toMatch(/^Nothing to test was found in 5 source files.*BullMQ/s);
 });
 
 test("only the missing variables of .env.example are named", async () => {
@@ -218,11 +267,11 @@ test("a scan writes nothing, runs no script and reaches no server", async () => 
 
 test("a lock that checks its settings gets those of .env.example", async () => {
   const commands = await listCommands({
-    ".env.example": "SHOP_NAME=My shop\nOTHER=1",
-    "lock.mjs": `for (const name of ["SHOP_NAME", "PAY_URL"]) if (!process.env[name]) throw new Error("Set " + name); ${LOCK}`,
+    ".env.example": "SHOP_NAME=My shop\nOTHER=1\nPORT=3000",
+    "lock.mjs": `for (const name of ["SHOP_NAME", "PORT", "PAY_URL"]) if (!process.env[name]) throw new Error("Set " + name); ${LOCK}`,
   });
   expect(commands).toEqual([
-    "SHOP_NAME='My shop' PAY_URL=https://service.example explore --lock ./lock.mjs --call 'withLock(name, ttlMs, work)'",
+    "SHOP_NAME='My shop' PORT=3000 PAY_URL=https://service.example explore --lock ./lock.mjs --call 'withLock(name, ttlMs, work)'",
   ]);
 });
 

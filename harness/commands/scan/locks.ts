@@ -4,7 +4,9 @@ import { shellLiteral } from "../../core/config/option.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { probeModule } from "../module-probe.ts";
 import { isUnchangedExample } from "../templates/recognize.ts";
+import { isClass, listExports } from "./exports.ts";
 import { isInstalled, JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
+import { isFunction, nameOf, parseSource, type SyntaxNode, walk } from "./syntax.ts";
 import { findNamedDefaults } from "./variables.ts";
 
 /** Matches the ways to take a key in Redis: SET with NX, and the lock libraries. */
@@ -12,7 +14,7 @@ const TAKES_KEY =
   /["'`]NX["'`]|\bnx\s*[:=]\s*true|\bsetnx\b|["'][^"'\s]*(redlock|redis-?(semaphore|lock|mutex)|warlock|upstash\/lock)[^"'\s/]*["']/i;
 /** Matches the words for a lock, but not "block" or "clock". */
 const LOCK_WORD = /(?<![bBcC])lock|Lock|[mM]utex|(?<![rR]e)[lL]ease/;
-const DECLARED_NAME = /\b(?:function|class|def|async|exports\.|export const)\s*([\w$]+)/g;
+const DECLARED_IN_OTHER_LANGUAGE = /\b(?:function|class|def)\s+(\w+)/g;
 const ADAPTER = /\bdefineLock\(|\bexport\b.*\bcreateLock\b.*\bLockContext\b/;
 
 /** Each probe loads the user's code, so only the likeliest modules get one. */
@@ -32,12 +34,37 @@ export async function findLocks(packages: readonly Package[]): Promise<Suggestio
 }
 
 /** 0 if the file is no lock module. A script that only uses a lock must get 0, because a probe would run it. */
-function scoreLock({ name, text, isTest }: SourceFile): number {
+function scoreLock({ name, path, text, isTest }: SourceFile): number {
   if (isTest) return 0;
   if (ADAPTER.test(text)) return 3;
-  if (!TAKES_KEY.test(text) || (JAVASCRIPT.test(name) && !/\bexports?\b/.test(text))) return 0;
-  const declaresLock = [...text.matchAll(DECLARED_NAME)].some(([, declared]) => LOCK_WORD.test(declared!));
-  return 2 * Number(LOCK_WORD.test(basename(name))) + Number(declaresLock);
+  if (!TAKES_KEY.test(text)) return 0;
+  const byName = 2 * Number(LOCK_WORD.test(basename(name)));
+  if (!JAVASCRIPT.test(name))
+    return byName + Number([...text.matchAll(DECLARED_IN_OTHER_LANGUAGE)].some(([, one]) => LOCK_WORD.test(one!)));
+  const program = /\bexports?\b/.test(text) ? parseSource(text, path) : undefined;
+  return program ? byName + Number(declaresLock(program) || releasesFinally(program)) : 0;
+}
+
+/** Whether a function, a class or an export is named after a lock. */
+function declaresLock(program: SyntaxNode): boolean {
+  const isCode = (node: SyntaxNode | undefined): boolean => !!node?.type && (isFunction(node) || isClass(node));
+  const declared = [...walk(program)].flatMap(([node]) =>
+    isCode(node) || isCode(node.init ?? node.value) ? nameOf(node.key ?? node.id) : [],
+  );
+  return [...declared, ...listExports(program).map(({ name }) => name)].some(
+    (name = "") => LOCK_WORD.test(name) || /^acquire/.test(name),
+  );
+}
+
+/** Whether a function calls one of its parameters, and finally deletes a key, as a lock does around the work that it guards. */
+function releasesFinally(program: SyntaxNode): boolean {
+  const listCalled = (node: SyntaxNode) => [...walk(node)].flatMap(([{ callee }]) => nameOf(callee) ?? []);
+  return [...walk(program)].some(
+    ([{ block, finalizer }, ancestors]) =>
+      finalizer &&
+      listCalled(finalizer).some((name) => /^(del|delex|unlink|eval|evalsha)$/i.test(name)) &&
+      ancestors.find(isFunction)?.params.some((one: SyntaxNode) => listCalled(block).includes(nameOf(one) ?? "")),
+  );
 }
 
 async function suggestLockTest(owner: Package, file: SourceFile, mayProbe: boolean): Promise<Suggestion> {

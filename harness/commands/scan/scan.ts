@@ -60,7 +60,7 @@ const describeNothingFound = (sourceFiles: number): string =>
   a lock        a module that sets a Redis key with NX, or uses a lock library such as redlock
   a worker      ${QUEUE_NAMES.join(", ")}
   API tests     write requests with supertest, inject, app.request, TestClient or BASE_URL, beside PostgreSQL or Redis
-  sync code     a library such as Yjs or Automerge, or a client with an outbox
+  sync code     a library such as Yjs or Automerge, a CRDT with a merge function, or a client with an outbox
 To test something else, see "Test your own code" in node_modules/holdfast/README.md.
 `;
 

@@ -3,6 +3,7 @@ import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { listSpecifiers } from "../../lock/call/imports.ts";
 import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 import { isUnchangedExample } from "../templates/recognize.ts";
+import { findCrdts } from "./crdts.ts";
 import type { Package, Suggestion } from "./project.ts";
 
 /** The libraries that show that a package syncs, each with the closest of Holdfast's examples. */
@@ -42,7 +43,8 @@ export function findSyncCode(owner: Package): Suggestion[] {
   const file =
     sources.find(({ text }) => findLibrary(text)) ??
     sources.find(({ name, text }) => /sync/i.test(name.replace(/async/gi, "")) && OWN_SYNC.test(text));
-  if (!file) return [];
+  const crdts = findCrdts(owner);
+  if (!file) return crdts;
   const library = findLibrary(file.text);
   const example = `node_modules/holdfast/examples/${library === undefined ? "outbox" : EXAMPLES[library]}`;
   return [
@@ -53,5 +55,6 @@ export function findSyncCode(owner: Package): Suggestion[] {
       command: converge("./my-replicas.ts"),
       notes: [`First import your client and server in my-replicas.ts, which harness init writes. Follow ${example}.`],
     },
+    ...crdts,
   ];
 }

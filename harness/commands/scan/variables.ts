@@ -36,8 +36,12 @@ export function findEnvDefaults(owner: Package): string | undefined {
 export function findNamedDefaults(owner: Package, text: string): Record<string, string> {
   const template = findTemplate(owner);
   const defaults = template === undefined ? {} : readEnvDefaults(template, owner.folder, process.env);
-  const names = (text.match(/\b[A-Z][A-Z\d]*_[A-Z\d_]+\b/g) ?? []).filter(
-    (name) => !(name in process.env) && !/^REDIS_(URL|HOST|PORT)$/.test(name),
+  const listed = template === undefined ? {} : readVariables(template);
+  // A single word in capitals, such as PORT or ERROR, counts only if the project knows it as a variable.
+  const isVariable = (name: string): boolean =>
+    name.includes("_") || name in listed || owner.sources.some((file) => file.text.includes(`env.${name}`));
+  const names = (text.match(/\b[A-Z][A-Z\d_]+\b/g) ?? []).filter(
+    (name) => isVariable(name) && !(name in process.env) && !/^REDIS_(URL|HOST|PORT)$/.test(name),
   );
   return Object.fromEntries(
     names.map((name) => [name, defaults[name] ?? findTestValue(name)]).filter(([, value]) => value),
