@@ -69,7 +69,10 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   check?(view: View, app: App): unknown;
   /** Throws, or returns false, if the view on which all agree at the end is wrong for these actions. They are in the order in which they began. */
   checkAtRest?(view: View, history: readonly PastAction[]): unknown;
-  /** True, or names of actions: it is a violation if such an action leaves no trace beside a concurrent one. Otherwise that is a limit. */
+  /**
+   * Whether an action that is lost beside a concurrent one fails the run: always, never, or for the named actions. By default it does,
+   * unless the two actions conflict, as an edit and a removal do.
+   */
   losesNoUpdate?: boolean | readonly string[];
 
   /** Returns the `Y.Doc`. */

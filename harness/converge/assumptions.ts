@@ -33,19 +33,6 @@ const RULES: readonly AssumptionRule[] = [
       `${subject} rejected ${times} messages, and its transport sends their changes again. In this run, Holdfast did that.`,
   },
   {
-    unit: "final syncs",
-    name: "repeated syncs",
-    override: "sync from your own timers",
-    describe: (subject) => `${subject} keeps syncing, even after an error. In this run, Holdfast started those syncs.`,
-  },
-  {
-    unit: "clock corrections",
-    name: "corrected clocks",
-    override: "maxClockSkewMs",
-    describe: (subject) =>
-      `The clocks of ${subject} agree eventually. Holdfast aligned them before the final exchange.`,
-  },
-  {
     unit: "messages kept for an offline replica",
     name: "queued messages",
     override: "network.survivesLoss",
@@ -56,18 +43,6 @@ const RULES: readonly AssumptionRule[] = [
     name: "replayed broadcasts",
     override: "sync",
     describe: (subject) => `The transport of ${subject} replays all earlier broadcasts to a new replica.`,
-  },
-  {
-    unit: "clean restarts",
-    name: "clean restarts",
-    override: "save only what is already on disk",
-    describe: (subject) => `${subject} shuts down cleanly. Holdfast saved its state just before each restart.`,
-  },
-  {
-    unit: "reloads",
-    name: "finished writes",
-    override: "restarts: false",
-    describe: (subject) => `A device of ${subject} has two seconds to write to its storage before it restarts.`,
   },
 ];
 

@@ -100,7 +100,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
   {
     name: OWN_WRITES,
     claim: "replicas: own writes",
-    oracles: ["SYNC-CHANGED", "LOST-DURING-SYNC"],
+    oracles: ["SYNC-CHANGED", "LOST-DURING-SYNC", "LATER-WRITE-LOST"],
     isOffered: ({ adapter: { application } }) => application !== undefined && !application.definition.syncChangesView,
   },
   {

@@ -135,6 +135,12 @@ const convergeFailureSchema = z.object({
   lockedOut: z.object({ region: z.int(), reason: z.string() }).optional(),
   /** True if a browser answered from its HTTP cache, but the same steps also fail without the cache. */
   failsWithoutCache: z.boolean().optional(),
+  /** True if two actions ran in the same millisecond, and the failure disappears if they are 1 ms apart. */
+  needsEqualTimes: z.boolean().optional(),
+  /** A sentence that names a lost write, and the write that its replica had already seen. */
+  lostWrite: z.string().optional(),
+  /** The clock skew that the application declares. */
+  maxClockSkewMs: z.number().optional(),
   /** The initial value of a new replica, as text. */
   valueAtStart: z.string().optional(),
   /** Each replica's value at the time of the failure, as text. */

@@ -156,7 +156,7 @@ export function describeFailingStep(
 }
 
 /** The checks that inspect the final converged value. Their failures are reported as "all replicas agree on a wrong view". */
-const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "REST-CHECK"];
+const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "LATER-WRITE-LOST", "CONCURRENT-LOSS", "REST-CHECK"];
 
 /**
  * Describes when and on which replica a failure was detected, if no single step caused it. Merge laws and versions are checked
@@ -173,8 +173,8 @@ export function describeFinalStateFailure(
   regionIds: readonly string[],
 ): string {
   const merges = steps.filter(({ kind }) => kind === "exchange");
-  if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   if (about === TEMPORARY_REVERT) return "The view is reverted, and later restored";
+  if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   if (merges.length === 0) return "After the last step";
   // Use generic wording for results from 0.1, which recorded neither the individual merges nor which replica was wrong.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";

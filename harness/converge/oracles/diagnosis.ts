@@ -214,6 +214,8 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
   const { about, lockedOut, undelivered, needs = [] } = failure;
   if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
+  const byClock = diagnoseByClock(failure, regionIds[0] === "server");
+  if (byClock) return byClock;
   const byNeeds = diagnoseByNeeds(failure, regionIds[0] === "server");
   const { harm = undelivered && { ...undelivered, fate: FATE_BY_HOP[undelivered.stuckAt] } } = failure;
   const byMessages = diagnoseByMessages(failure);
@@ -225,6 +227,46 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced])!, title: traced.title };
+}
+
+const USE_HYBRID_CLOCK =
+  "Order writes by a hybrid logical clock: stamp each with max(Date.now(), the highest stamp seen + 1), and break ties by the replica's id.";
+
+/** Diagnoses the failures in which a wall clock or a logical clock puts writes into the wrong order, or rejects them. */
+function diagnoseByClock(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
+  const { oracle, needs = [], lostWrite, needsEqualTimes, maxClockSkewMs, harm, syncsBy = [] } = failure;
+  if (failure.shrinkingCutShort) return undefined;
+  const faults = needs.filter((need) => !need.endsWith("()"));
+  const needsOnlySkew = faults.join() === "clock";
+  // In a sync protocol, equal times can also hide a change from a cursor, which the traced value then shows.
+  if (needsEqualTimes && !harm) {
+    return {
+      title: "Replicas disagree on two writes with equal timestamps",
+      cause: "Two writes happen in the same millisecond. If they are 1 ms apart, the replicas converge.",
+      fix: syncsBy.includes("sync") ? undefined : USE_HYBRID_CLOCK,
+    };
+  }
+  if (lostWrite && needsOnlySkew && (oracle === "CALM-RUN" || oracle === "LATER-WRITE-LOST")) {
+    return {
+      title: "A wall clock decides which write wins",
+      cause: `${lostWrite} With correct clocks, it takes effect.`,
+      fix: USE_HYBRID_CLOCK,
+    };
+  }
+  if (lostWrite && faults.length === 0 && oracle === "LATER-WRITE-LOST") {
+    return {
+      cause: lostWrite,
+      fix: `Stamp each write higher than every write that its replica shows: raise the local clock or counter as soon as a write is received.${hasServer ? " If the server is meant to reject such a write, declare `syncChangesView: true`." : ""}`,
+    };
+  }
+  if (oracle === "CRASH" && needsOnlySkew && maxClockSkewMs !== undefined) {
+    return {
+      title: "It throws under a clock skew that it must tolerate",
+      cause: `It throws only if the clocks differ, but they differ by no more than the declared \`maxClockSkewMs\` of ${maxClockSkewMs}.`,
+      fix: "If this is a drift guard, make it accept that skew, or declare a smaller one.",
+    };
+  }
+  return undefined;
 }
 
 function diagnoseLockout(
@@ -296,7 +338,12 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: 'Respond with `Cache-Control: no-cache`, or pass `cache: "no-store"` to fetch().',
     };
   }
-  if (oracle === "CONCURRENT-LOSS") return { cause: "Two actions were concurrent, and one of them was lost." };
+  if (oracle === "CONCURRENT-LOSS") {
+    return {
+      cause: "Two actions were concurrent, and one of them was lost.",
+      fix: "Merge each field by itself, and keep a number that replicas add to as a counter. If such a loss is acceptable, set `losesNoUpdate` to false, or to the actions that must survive.",
+    };
+  }
   if (shrinkingCutShort) return undefined;
   if (needs.includes("refusal")) {
     return {
@@ -305,7 +352,10 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: "If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
     };
   }
-  const faults = needs.flatMap((name) => CAUSE_BY_FAULT[name] ?? []);
+  const isDeclared = (name: string): boolean => name === "clock" && failure.maxClockSkewMs !== undefined;
+  const faults = needs.flatMap((name) =>
+    isDeclared(name) ? { cause: CAUSE_BY_FAULT[name]!.cause } : (CAUSE_BY_FAULT[name] ?? []),
+  );
   if (faults.length > 0) return joinCauses(faults);
   if (oracle === "DIVERGED" && eventsAfter <= 1) return { cause: "The failure occurs without any conflict or fault." };
   if (oracle === "CALM-RUN")

@@ -17,6 +17,7 @@ export type AppOracleName =
   | "LATE-JOINER"
   | "SYNC-CHANGED"
   | "LOST-DURING-SYNC"
+  | "LATER-WRITE-LOST"
   | "VIEW-CHECK"
   | "CALM-RUN"
   | "CONCURRENT-LOSS"

@@ -118,6 +118,13 @@ const APP_ORACLES: readonly Oracle[] = [
     summary: "With defineReplicas: an edit is lost during a sync, but survives just before and just after it",
   },
   {
+    name: "LATER-WRITE-LOST",
+    title: "a write loses to an earlier one that its replica had seen",
+    tier: "end",
+    summary:
+      "With defineReplicas: a replica had seen all earlier actions, but its write has no effect, or the value that it overwrote returns",
+  },
+  {
     name: "CALM-RUN",
     title: "the result differs from the sequential baseline",
     tier: "end",
@@ -129,7 +136,7 @@ const APP_ORACLES: readonly Oracle[] = [
     title: "all replicas lose one of two concurrent updates",
     tier: "end",
     summary:
-      "With defineReplicas and losesNoUpdate: one of two concurrent actions has no effect, although it has one in both sequential orders",
+      "With defineReplicas: one of two concurrent actions has no effect, although it has one in both sequential orders",
   },
   {
     name: "REST-CHECK",

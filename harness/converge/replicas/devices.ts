@@ -26,6 +26,11 @@ export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
 /** Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers stay pending. */
 export const SHORT_TIMER_NS = 20e6;
+/**
+ * A drift guard must accept every clock skew up to `maxClockSkewMs`, less this margin. Actions take no time here, so a clock that adds
+ * 1 ms for each write can run a little ahead of its wall clock.
+ */
+export const SKEW_MARGIN_MS = 100;
 /** The longest simulated storage delay. An async `view()` that is still pending after it is assumed to be waiting for a sync. */
 const MAX_STORAGE_DELAY_NS = 1e9;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
@@ -445,8 +450,10 @@ export class DeviceCluster implements DeviceObserver {
    */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
     const { regions, latestMs } = this.world;
-    const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);
-    if (doClocksAgree || call?.role === "member" || isProgrammingError(error)) return false;
+    const { maxClockSkewMs = 0 } = this.application.definition;
+    const skewMs = latestMs - Math.min(...regions.map(({ clock }) => clock.ms));
+    const mustBeAccepted = skewMs <= Math.max(0, maxClockSkewMs - SKEW_MARGIN_MS);
+    if (mustBeAccepted || call?.role === "member" || isProgrammingError(error)) return false;
     return call !== undefined || this.application.definition.environment === "browser";
   }
 
@@ -458,7 +465,7 @@ export class DeviceCluster implements DeviceObserver {
     const { coverage } = this.world;
     this.driftRefusals++;
     coverage.countSituation(SITUATION.driftRefusal);
-    coverage.count("exceptions under clock skew");
+    if (this.application.definition.maxClockSkewMs === undefined) coverage.count("exceptions under clock skew");
     if (call?.repeat) this.refusals.push({ index, wallMs: process.wallMs(), call, error });
   }
 

@@ -239,7 +239,7 @@ export class ScheduleExecution {
       if (isNew && device.hasView) this.noteChange();
       device.view = view;
       device.hasView = true;
-      this.history.noteView(device);
+      this.history.noteView(device, isNew);
       devices.stepLog?.noteView(device.index, device.id, view);
       if (isNew && definition.check && this.role === "judged") await this.check(device);
       device.process.hasRun = false;
@@ -313,6 +313,7 @@ export class ScheduleExecution {
     const action = definition.actions[step.name]!;
     const recordsItemNames = devices.stepLog !== undefined || (this.role === "judged" && history.isSequential);
     const choices = new ArgumentPicker(step, action, recordsItemNames, original);
+    if (world.options.separatesActions) this.moveClocks(1);
     devices.latency?.beforeCall(device.index);
     const act = history.begin(step, device, choices);
     const { lostRequests, answeredRequests } = device;
@@ -598,7 +599,6 @@ export class ScheduleExecution {
     const how = isReload ? ", and keeps only its storage" : " from what it saved";
     this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts${how}`);
     this.used.add(isServer ? "server restart" : "restart");
-    this.world.coverage.count(isReload ? "reloads" : "clean restarts");
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 

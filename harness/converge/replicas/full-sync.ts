@@ -50,8 +50,6 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   const { stepLog, application } = devices;
   execution.step = undefined;
   devices.time.stepId = FINAL_SYNC_STEP_ID;
-  if (execution.used.has("clock") && devices.time.hadClockReads) world.coverage.count("clock corrections");
-  if (application.transfer || application.definition.sync) world.coverage.count("final syncs");
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (stepLog) stepLog.isFinal = true;
   stepLog?.beginExchange(`the final exchange begins: ${FULL_SYNC_TEXT}`);

@@ -1,6 +1,7 @@
 // Records the actions of one schedule, and which earlier actions each replica had seen when it acted.
 import type { PastAction } from "../../contracts/replicas.ts";
 import { same } from "../values.ts";
+import { listGeneratedStrings } from "./copy.ts";
 import type { Device } from "./device.ts";
 import type { ArgumentPicker } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
@@ -26,6 +27,8 @@ export interface ActionRecord {
   readonly viewBefore: unknown;
   /** The replica's visible data right after the action finished. Absent until it has been read. */
   after?: { view: unknown };
+  /** The first view in which the replica lacked the action's effect again, before any other action began. */
+  reverted?: { view: unknown };
   outcome: "open" | "returned" | "rejected";
   /** The action's return value, or the error that it threw. */
   result?: unknown;
@@ -41,6 +44,17 @@ export interface ActionRecord {
 
 export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
   after !== undefined && !same(after.view, viewBefore);
+
+/** Whether a later view lacks an action's effect: it is as before the action, has a value that the action removed, or lacks one that it wrote. */
+export function isUndoneIn(view: unknown, { viewBefore, after, choices }: ActionRecord): boolean {
+  if (same(view, viewBefore)) return true;
+  if (after === undefined || same(view, after.view)) return false;
+  const [had, kept, has] = [viewBefore, after.view, view].map(listGeneratedStrings) as [string[], string[], string[]];
+  return (
+    had.some((value) => !kept.includes(value) && has.includes(value)) ||
+    choices.fresh.some((value) => kept.includes(value) && !has.includes(value))
+  );
+}
 
 export class ActionHistory {
   /** All actions so far, in the order in which they started. An action that was skipped for lack of an item to act on is removed. */
@@ -97,7 +111,10 @@ export class ActionHistory {
       if (list.includes(act)) list.splice(list.indexOf(act), 1);
   }
 
-  noteView(device: Device): void {
+  noteView(device: Device, isNew: boolean): void {
+    const last = this.records.at(-1);
+    const mayRevert = isNew && last?.device === device && this.fitsBaseline && hasChangedLocalView(last);
+    if (mayRevert && isUndoneIn(device.view, last)) last.reverted ??= { view: device.view };
     if (this.awaitingView.length === 0) return;
     for (const act of this.awaitingView)
       if (act.device === device && act.outcome !== "open") act.after = { view: device.view };

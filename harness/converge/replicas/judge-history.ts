@@ -1,4 +1,5 @@
 import { show, showBeside } from "../values.ts";
+import { checkCausality } from "./causality.ts";
 import { differsFromAll } from "./compare-views.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { type ActionRecord, hasChangedLocalView, hasUnknownOutcome } from "./history.ts";
@@ -16,13 +17,14 @@ export async function compareWithSequentialRun(execution: ScheduleExecution): Pr
   // Skip the comparison if earlier actions were concurrent, or the last one failed. A failed action may be partly applied, which a rerun cannot reproduce.
   if (last.outcome !== "returned" || records.slice(0, -1).some(({ concurrentActions }) => concurrentActions.length > 0))
     return;
-  if (last.concurrentActions.length === 0) return await checkSequentialHistory(execution);
   const isPair =
     last.concurrentActions.length === 1 &&
     last.concurrentActions[0] === previous &&
     previous!.device.index !== last.device.index;
-  if (isPair && !records.some(hasUnknownOutcome) && !FAULTS_EXCUSING_LOSS.some((fault) => used.has(fault)))
+  if (last.concurrentActions.length === 0) await checkSequentialHistory(execution);
+  else if (isPair && !records.some(hasUnknownOutcome) && !FAULTS_EXCUSING_LOSS.some((fault) => used.has(fault)))
     await checkForLostUpdate(execution);
+  if (!world.failure) await checkCausality(execution);
 }
 
 /** Checks a schedule without concurrent actions: despite the injected faults, its final state must equal that of a fault-free run. */

@@ -5,7 +5,7 @@ import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
 import { identifyItem } from "./pick.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
-import { findLostField } from "./view-differences.ts";
+import { findLostField, listDifferences } from "./view-differences.ts";
 
 /** Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only identify timestamps and random ids. */
 const MAX_SINGLE_ACTION_RUNS = 4;
@@ -32,6 +32,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   const alone = pair.map((act) => new SequentialBaseline(execution, [...earlier, act]));
   let lost: ActionRecord[] = [];
   let lostField: string | undefined;
+  let isAvoidable = false;
   do {
     for (const baseline of serial) {
       if (!(await baseline.addRun())) return;
@@ -51,13 +52,35 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
     lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
     if (lostField !== undefined) lost = pair;
+    isAvoidable = lostField !== undefined || keepsNeither(outcomes, pair) || areIndependent(outcomes);
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
   // Report no lost update if the server rejected either action. If the two actions have the same effect, the missing one may be the
   // rejected one.
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
-    reportLostUpdate(execution, lost, serial, lostField);
+    reportLostUpdate(execution, { lost, lostField, isAvoidable }, serial);
+}
+
+/**
+ * Whether one result keeps both actions, whatever their order, so that no conflict forces a choice between them. If both have the same
+ * effect, their users may have meant the same change, unless it adds to a number.
+ */
+function areIndependent({ before, serial, alone }: ViewsByExecutionOrder): boolean {
+  const [both] = serial[0]!;
+  const isDistinct = [[before], ...alone].every((samples) => differsFromAll(both, samples));
+  if (!isDistinct || differsFromAll(both, serial[1]!)) return false;
+  const isNumber = (text: string | undefined): boolean => /^-?\d/.test(text ?? "");
+  return (
+    differsFromAll(alone[0]![0], alone[1]!) ||
+    listDifferences(alone[0]!, both).every((change) => isNumber(change.before) && isNumber(change.after))
+  );
+}
+
+function keepsNeither({ concurrent, serial }: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
+  const fresh = pair.flatMap(({ choices }) => choices.fresh);
+  const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
+  return !showsAny(concurrent) && serial.every(([view]) => showsAny(view));
 }
 
 /**
@@ -71,10 +94,7 @@ function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): 
 }
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
-  const fresh = pair.flatMap(({ choices }) => choices.fresh);
-  const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
-  const keepsNeither = !showsAny(outcomes.concurrent) && outcomes.serial.every(([view]) => showsAny(view));
-  if (keepsNeither || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
+  if (keepsNeither(outcomes, pair) || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
   // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
   return isUpdateLostInField(
@@ -121,14 +141,21 @@ function wasRejectedByServer({ isAnswered, result }: ActionRecord, alone: Sequen
   return isAnswered && differsFromAll(describe(result), usual);
 }
 
+interface LostUpdate {
+  lost: readonly ActionRecord[];
+  /** The path of a field that a row has lost. */
+  lostField: string | undefined;
+  /** False if the two actions conflict, so that even a correct application may have to drop one. */
+  isAvoidable: boolean;
+}
+
 function reportLostUpdate(
   { world, devices, history }: ScheduleExecution,
-  lost: readonly ActionRecord[],
+  { lost, lostField, isAvoidable }: LostUpdate,
   serial: readonly SequentialBaseline[],
-  lostField: string | undefined,
 ): void {
   const { view, index } = devices.replicas[0]!;
-  const { losesNoUpdate = false } = devices.application.definition;
+  const { losesNoUpdate = isAvoidable } = devices.application.definition;
   const { records } = history;
   const [one, other] = serial.map(({ views }) => showBeside(views[0], view));
   const sequentialViews = one === other ? one : `${one} or ${other}`;

@@ -8,6 +8,7 @@ import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
 import { listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
+import { SKEW_MARGIN_MS } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ArgumentPicker } from "./pick.ts";
 import { CLOCK_LAG_CHOICES_MS } from "./planned-steps.ts";
@@ -25,7 +26,8 @@ type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
 
 type Experiment =
   | { kind: Interruption; message: number }
-  | { kind: "edit during pull"; message: number; action: string }
+  | { kind: "edit during pull" | "behind"; message: number; action: string }
+  | { kind: "clock ahead" | "clock behind"; action: string }
   | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
 /**
@@ -40,6 +42,9 @@ const MAX_WAIT_FOR_SYNC_MS = 60_000;
 /** The wait steps of a 15-minute network outage. It is split up, because one wait step fires only a limited number of timers. */
 const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
 
+/** How many edits one replica gets ahead of another, by repetition. From ten on, counters that are compared as text sort wrongly. */
+const LEADS = [3, 3, 10, 11, 2, 9];
+
 /** Each probe of an action takes four steps, and all must fit into the shortest schedule of the default length. */
 const MAX_PROBED_ACTIONS = 8;
 
@@ -51,14 +56,24 @@ function listExperiments(application: Application): Experiment[] {
     Array.from({ length: profile?.messagesPerSync ?? 0 }, (_, message) => ({ kind, message }));
   const withEachAction = (kind: "lagging clock" | "absence", limitMs: number | undefined): Experiment[] =>
     limitMs !== 0 && (profile?.readsClock || profile?.hasTimers) ? actions.map((action) => ({ kind, action })) : [];
-  const withFirstAction = (kind: "outage" | "edit after restart", applies: boolean): Experiment[] =>
-    applies ? [{ kind, action: actions[0]! }] : [];
+  const withFirstAction = (
+    kind: "outage" | "edit after restart" | "clock ahead" | "clock behind",
+    applies: boolean,
+  ): Experiment[] => (applies ? [{ kind, action: actions[0]! }] : []);
   const beforeEachResponse = (action: string): Experiment[] =>
     Array.from({ length: Math.floor((profile?.messagesPerSync ?? 0) / 2) }, (_, request) => ({
       kind: "edit during pull",
       message: 2 * request + 1,
       action,
     }));
+  // The write comes after the sync, or after each of its responses but the last.
+  const afterEachResponse = (action: string): Experiment[] =>
+    Array.from({ length: Math.max(1, Math.floor((profile?.messagesPerSync ?? 0) / 2)) }, (_, responses) => ({
+      kind: "behind",
+      message: responses === 0 ? DELIVER_ALL_MESSAGES : 2 * responses,
+      action,
+    }));
+  const hasSkewLimit = (definition.maxClockSkewMs ?? 0) > SKEW_MARGIN_MS && profile?.readsClock === true;
   return [
     ...atEachMessage("loss"),
     ...withEachAction("lagging clock", definition.maxClockSkewMs),
@@ -75,6 +90,9 @@ function listExperiments(application: Application): Experiment[] {
     ...withFirstAction("outage", canGoOffline(application) && (definition.maxOfflineMs ?? HOUR_MS) >= HOUR_MS),
     ...withFirstAction("edit after restart", !!definition.environment && canRestartReplicas(application)),
     ...(definition.server ? actions.flatMap(beforeEachResponse) : []),
+    ...actions.flatMap(afterEachResponse),
+    ...withFirstAction("clock ahead", hasSkewLimit),
+    ...withFirstAction("clock behind", hasSkewLimit),
   ];
 }
 
@@ -118,6 +136,10 @@ export class OpeningPlanner {
     yield* this.createSharedData();
     if (experiment.kind === "edit during pull")
       yield* this.editDuringPull(experiment.action, experiment.message, repetition);
+    else if (experiment.kind === "behind")
+      yield* this.writeFromBehind(experiment.action, experiment.message, repetition);
+    else if (experiment.kind === "clock ahead") yield* this.editAtSkewLimit(experiment.action, 1);
+    else if (experiment.kind === "clock behind") yield* this.editAtSkewLimit(experiment.action, -1);
     else if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
     else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
@@ -222,6 +244,46 @@ export class OpeningPlanner {
   }
 
   /**
+   * Lets one replica get several edits ahead, and another write once it has received them. That write is lost if receiving does not
+   * raise the writer's logical clock.
+   */
+  private *writeFromBehind(action: string, deliveries: number, repetition: number): Generator<RecordedStep, void> {
+    const { subject, other, execution } = this;
+    const { actions, profile } = execution.devices.application;
+    const lead = LEADS[repetition % LEADS.length]!;
+    // Every other repetition gets ahead with the action that creates data, because an action that removes data cannot be repeated.
+    for (let edit = 0; edit < lead; edit++)
+      yield this.actWithNewValue(subject, repetition % 2 === 0 ? action : actions[0]!, 0);
+    // Real edits take time. Without it, a clock that adds 1 ms for each edit would be ahead of every wall clock.
+    if (profile?.readsClock) yield makeWaitStep(++this.lastId, lead + 1);
+    if (deliveries === DELIVER_ALL_MESSAGES) yield makeFullSyncStep(++this.lastId);
+    else {
+      yield* this.sync(subject, DELIVER_ALL_MESSAGES);
+      yield* this.sync(other, deliveries);
+    }
+    // The counter of a hybrid logical clock decides only while the wall clock lags.
+    if (profile?.readsClock && repetition >= 2) yield this.stepClock(other, -CLOCK_LAG_CHOICES_MS[1]!);
+    yield this.actWithNewValue(other, action, 0);
+  }
+
+  /** Sends an edit each way while one clock is as far off as the application declares, to show a drift guard that is too narrow. */
+  private *editAtSkewLimit(action: string, direction: 1 | -1): Generator<RecordedStep, void> {
+    const { maxClockSkewMs } = this.execution.devices.application.definition;
+    yield this.stepClock(this.subject, direction * (maxClockSkewMs! - SKEW_MARGIN_MS));
+    for (const device of [this.subject, this.other]) {
+      yield this.actWithNewValue(device, action, 0);
+      yield makeFullSyncStep(++this.lastId);
+    }
+  }
+
+  /** Builds a step that moves a replica's wall clock by `ms`, or as far as `maxClockSkewMs` allows. */
+  private stepClock({ index }: Device, ms: number): RecordedStep {
+    const { maxClockSkewMs = Number.POSITIVE_INFINITY } = this.execution.devices.application.definition;
+    const allowedMs = Math.floor(Math.min(Math.abs(ms), maxClockSkewMs));
+    return { event: "clock", region: REGION_IDS[index]!, ms: Math.sign(ms) * allowedMs };
+  }
+
+  /**
    * Builds an action step whose value differs from that action's last two runs. The replica already shows one of those, so rewriting
    * it would be a no-op.
    */
@@ -236,11 +298,12 @@ export class OpeningPlanner {
 
   private *overwriteWithLaggingClock(action: string, repetition: number): Generator<RecordedStep, void> {
     const { subject, other, execution } = this;
-    const { maxClockSkewMs = Number.POSITIVE_INFINITY } = execution.devices.application.definition;
-    const lagMs = CLOCK_LAG_CHOICES_MS.at(-1 - (repetition % CLOCK_LAG_CHOICES_MS.length))!;
+    const { maxClockSkewMs } = execution.devices.application.definition;
+    const lagsMs = [...CLOCK_LAG_CHOICES_MS, ...(maxClockSkewMs === undefined ? [] : [maxClockSkewMs])];
+    const lagMs = lagsMs.at(-1 - (repetition % lagsMs.length))!;
     yield this.actWithNewValue(other, action, repetition);
     yield makeFullSyncStep(++this.lastId);
-    yield { event: "clock", region: REGION_IDS[subject.index]!, ms: -Math.floor(Math.min(lagMs, maxClockSkewMs)) };
+    yield this.stepClock(subject, -lagMs);
     yield {
       ...this.act(subject, action),
       picks: pickAnotherValue(execution.history.records.at(-1)?.choices, repetition),

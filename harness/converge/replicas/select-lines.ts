@@ -26,6 +26,7 @@ const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set([
 const FAILURES_WITHOUT_JOINER: ReadonlySet<unknown> = new Set([
   ...FAILURES_WITHOUT_DIVERGENCE,
   "CALM-RUN",
+  "LATER-WRITE-LOST",
   "SYNC-CHANGED",
 ]);
 

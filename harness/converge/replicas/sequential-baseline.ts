@@ -7,6 +7,10 @@ import { ScheduleExecution } from "./execution.ts";
 import { syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
 import type { ActionRecord } from "./history.ts";
 import { runWithReplicas } from "./run-schedule.ts";
+import type { ReplicaVirtualTime } from "./time.ts";
+
+/** An action to repeat. With `times`, its replica runs it that often before the next sync. */
+export type BaselineAction = ActionRecord & { times?: number };
 
 export interface BaselineRun {
   /** The view on which all replicas agree after the last action. */
@@ -66,16 +70,9 @@ export class SequentialBaseline {
 
   /** Runs the actions sequentially once more. Returns false if that run failed or never became idle; the main search reports such failures. */
   async addRun(): Promise<boolean> {
-    const variation = this.vary(this.runs.length);
-    const execution = beginControlRun(this.execution, this.runs.length, variation.startOffsetMs);
-    const { time } = execution.devices;
-    execution.hadPunctualDay = this.execution.hadPunctualDay;
-    time.stopsWallClocks = variation.minimisesElapsedTime;
-    let run: BaselineRun | undefined;
-    await runWithReplicas(execution, async () => {
-      run = await runSequentially(execution, this.records, variation);
-    });
-    if (run === undefined || execution.world.failure) return false;
+    const outcome = await runControl(this.execution, this.records, this.runs.length, this.vary(this.runs.length));
+    if (outcome === undefined) return false;
+    const { run, time } = outcome;
     const needed = time.hadRandom
       ? BASELINE_RUNS_NEEDED.withRandom
       : time.hadClockReads || time.hadTimers
@@ -110,6 +107,34 @@ export class SequentialBaseline {
   }
 }
 
+/** Runs actions sequentially once, with almost no time between them. Only the random numbers differ between trials. */
+export async function runBriefly(
+  original: ScheduleExecution,
+  actions: readonly BaselineAction[],
+  trial: number,
+): Promise<BaselineRun | undefined> {
+  const timing = { startOffsetMs: 0, minimisesElapsedTime: true, gapMs: () => SHORT_ACTION_GAP_MS, absenceMs: 0 };
+  return (await runControl(original, actions, trial, timing))?.run;
+}
+
+/** Returns undefined if the run failed or never became idle. */
+async function runControl(
+  original: ScheduleExecution,
+  actions: readonly BaselineAction[],
+  rerun: number,
+  timing: RerunTiming,
+): Promise<{ run: BaselineRun; time: ReplicaVirtualTime } | undefined> {
+  const execution = beginControlRun(original, rerun, timing.startOffsetMs);
+  const { time } = execution.devices;
+  execution.hadPunctualDay = original.hadPunctualDay;
+  time.stopsWallClocks = timing.minimisesElapsedTime;
+  let run: BaselineRun | undefined;
+  await runWithReplicas(execution, async () => {
+    run = await runSequentially(execution, actions, timing);
+  });
+  return run === undefined || execution.world.failure ? undefined : { run, time };
+}
+
 /**
  * Creates an unchecked rerun that supplies reference results for `original`. Rerun 0 uses the same random numbers, and later reruns
  * use different ones.
@@ -137,7 +162,7 @@ function getBaselineWorld(world: World): World {
 
 async function runSequentially(
   execution: ScheduleExecution,
-  records: readonly ActionRecord[],
+  records: readonly BaselineAction[],
   { minimisesElapsedTime, gapMs, absenceMs }: RerunTiming,
 ): Promise<BaselineRun> {
   const { devices, history } = execution;
@@ -151,9 +176,10 @@ async function runSequentially(
   const hadSynced = (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer;
   if (profile?.initialData || hadSynced) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
-  for (const [turn, { step, choices, device }] of records.entries()) {
+  for (const [turn, { step, choices, device, times = 1 }] of records.entries()) {
     const viewBefore = readView();
-    await execution.act({ ...step, picks: choices.made, beside: undefined }, choices);
+    for (let left = times; left > 0; left--)
+      await execution.act({ ...step, picks: choices.made, beside: undefined }, choices);
     assertIdle(
       minimisesElapsedTime
         ? await syncUntilViewsAgree(execution, devices.all[device.index]!, viewBefore)

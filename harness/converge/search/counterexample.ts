@@ -5,6 +5,7 @@ import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { listDefinedSyncOptions } from "../replicas/application.ts";
+import { describeLostWrite } from "../replicas/causality.ts";
 import { StepLog } from "../replicas/step-log.ts";
 import { listDifferences } from "../replicas/view-differences.ts";
 import { cellNames } from "../schedule/key-pool.ts";
@@ -118,9 +119,22 @@ export function* describeRecording(runner: Runner, recording: Recording): Task<C
     kindOf: (event) => steps[event]!.event as EventKind,
     ending: { finish, random, deep },
   });
-  if (!described.steps.some(({ kind }) => kind === "cache")) return described;
-  const control = yield* wait(runner.withoutHttpCache().replay(recording));
-  return control?.oracle === described.oracle ? { ...described, failsWithoutCache: true } : described;
+  const { lastExecution } = runner;
+  if (lastExecution === undefined || described.oracle === "") return described;
+  if (described.steps.some(({ kind }) => kind === "cache")) {
+    const control = yield* wait(runner.withChange({ hasHttpCache: false }).replay(recording));
+    if (control?.oracle === described.oracle) described.failsWithoutCache = true;
+  }
+  const times = lastExecution.history.records.map(({ wallMs }) => wallMs);
+  if (
+    described.oracle === "DIVERGED" &&
+    lastExecution.devices.time.hadClockReads &&
+    new Set(times).size < times.length
+  ) {
+    const control = yield* wait(runner.withChange({ separatesActions: true }).replay(recording));
+    if (control?.oracle !== described.oracle) described.needsEqualTimes = true;
+  }
+  return described;
 }
 
 interface ScheduleOutline {
@@ -144,6 +158,8 @@ function* describe(runner: Runner, run: Run, described: ScheduleOutline): Task<C
       needs: [...runner.lastExecution.used].sort(),
       lacks: failure?.lacks,
       syncsBy: listDefinedSyncOptions(runner.lastExecution.devices.application),
+      maxClockSkewMs: runner.lastExecution.devices.application.definition.maxClockSkewMs,
+      lostWrite: runner.lastExecution.isIdle ? describeLostWrite(runner.lastExecution) : undefined,
       ...runner.lastExecution.devices.stepLog!.explanation,
       ...(failure?.expectedViews && {
         differences: listDifferences(failure.expectedViews, runner.lastExecution.devices.all[failure.region]!.view),

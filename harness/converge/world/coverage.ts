@@ -59,10 +59,6 @@ export type EvidenceCounter =
   | "rejected messages of an adapter"
   | "messages kept for an offline replica"
   | "broadcasts replayed to a late joiner"
-  | "clock corrections"
-  | "final syncs"
-  | "clean restarts"
-  | "reloads"
   | "exceptions under clock skew";
 
 /** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */

@@ -68,8 +68,9 @@ export class Runner {
     return new Runner(this.world.adapter, { ...this.options, regions, maxEvents });
   }
 
-  withoutHttpCache(): Runner {
-    return new Runner(this.world.adapter, { ...this.options, hasHttpCache: false });
+  /** A runner for a control run, which differs in one respect. */
+  withChange(change: Pick<WorldOptions, "hasHttpCache" | "separatesActions">): Runner {
+    return new Runner(this.world.adapter, { ...this.options, ...change });
   }
 
   withAdapter(adapter: PreparedAdapter): Runner {

@@ -21,6 +21,8 @@ export interface WorldOptions {
   maxEvents: number;
   /** False for a control run that tests whether a browser's HTTP cache causes a failure. */
   hasHttpCache?: boolean;
+  /** True for a control run that tests whether equal timestamps cause a failure: the wall clocks advance 1 ms before each action. */
+  separatesActions?: boolean;
   /** With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search small. */
   arguments?: "any" | "unit";
   /** The names of the message encodings to use, in order. Default: all of the adapter's encodings. */

@@ -29,7 +29,7 @@ test("Dexie, idb, Express, path aliases and mocks work on simulated devices acro
   symlinkSync(join(findTool("dexie"), ".."), join(folder, "node_modules"));
   const run = await searchPath(join(folder, "replicas.ts"), {}, { schedules: 11 });
   expect(run).toMatchObject(PASSED);
-  expect(run.crdt.evidence.reloads).toBeGreaterThan(1);
+  expect(run.crdt.histogram.restart).toBeGreaterThan(1);
 }, 120_000);
 
 test("each simulated device has its own modules, globals, environment variables, files and start time", async () => {

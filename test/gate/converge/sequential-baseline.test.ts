@@ -41,17 +41,15 @@ test.each([
   [{ design: "receipts" }, /stock: 49.* sequentially as .*stock: 48/],
   [{ design: "row", showsTimes: true }, /rename.* and reprice|reprice.* and rename/],
   [{ clock: "erasing" }, /end as {\w+: null} when concurrent/],
-])(
-  "a lost update between concurrent edits passes by default, but the verdict's headline describes it (%o)",
-  async (options, example) => {
-    const run = await search("apps/shop", options, PLAN);
-    expect(run.status).toBe("passed");
-    expect(convergeHeadline(run)).toContain("but with a lost update");
-    expect(convergeHeadline(run)).toMatch(example);
-    expect(run.limits[0].message).toContain("set losesNoUpdate");
-    expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
-  },
-);
+])("a lost update fails unless it is declared, and then the headline describes it (%o)", async (options, example) => {
+  expect((await search("apps/shop", options, PLAN)).causes[0].oracle).toBe("CONCURRENT-LOSS");
+  const run = await search("apps/shop", { ...options, losesNoUpdate: false }, PLAN);
+  expect(run.status).toBe("passed");
+  expect(convergeHeadline(run)).toContain("but with a lost update");
+  expect(convergeHeadline(run)).toMatch(example);
+  expect(run.limits[0].message).toContain("set losesNoUpdate");
+  expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
+});
 
 test("two concurrent removals of one item are no lost update", async () => {
   const { limits } = await search("apps/editor", {}, { ...PLAN, schedules: 400 });

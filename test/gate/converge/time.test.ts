@@ -44,12 +44,7 @@ test.each(["clock drift", "no"])(
 test("a sync app that rejects messages with clock drift passes if it declares retriesRejected, and the result lists the search's assumptions", async () => {
   const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true }, PLAN);
   expect(run).toMatchObject({ causes: [], status: "passed" });
-  expect(run.assumptions.map(({ name }) => name)).toEqual([
-    "drift guard",
-    "corrected clocks",
-    "queued messages",
-    "replayed broadcasts",
-  ]);
+  expect(run.assumptions.map(({ name }) => name)).toEqual(["drift guard", "queued messages", "replayed broadcasts"]);
 });
 
 test("an exception whose message mentions clock drift is still a crash if clock skew did not cause it", async () => {
