@@ -6,10 +6,11 @@ import { type Export, isClass, listExports, listMembers } from "./exports.ts";
 import { JAVASCRIPT, type Package, type SourceFile, type Suggestion } from "./project.ts";
 import { isFunction, nameOf, parseSource, type SyntaxNode, walk } from "./syntax.ts";
 
+const CRDT_TYPE = /lww|\b(g|pn|or|2p|mv).?(counter|set|map|register)\b/i;
 /** Tells a CRDT's merge from one of settings or of sorted lists. */
 const CRDT_WORD =
-  /crdt|lww|last.?writer?.?wins|\b(g|pn|or|2p|mv).?(counter|set|map|register)\b|(vector|logical).?clock|version.?vector|lamport|\bhlc\b|tombstone|replica(?![tb])/i;
-const MERGE = /^merge|Merge$/;
+  /crdt|last.?writer?.?wins|(vector|logical).?clock|version.?vector|lamport|\bhlc\b|tombstone|replica(?![tb])/i;
+const MERGE = /^merge|Merge$|^join$/;
 const CREATE = /^(create|make|new|empty|init|zero)/;
 const WRITE = /^(inc|dec|add|set|put|remove|del|insert|update|write|assign|enable|disable|push|append|edit|tick)/;
 const READ =
@@ -32,17 +33,30 @@ interface Crdt {
 }
 
 export function findCrdts(owner: Package): Suggestion[] {
-  return owner.sources
-    .filter(({ name, text, isTest }) => !isTest && JAVASCRIPT.test(name) && /merge/i.test(text))
-    .filter(({ name, text }) => CRDT_WORD.test(name) || CRDT_WORD.test(text))
+  const sources = owner.sources.filter(({ name, isTest }) => !isTest && JAVASCRIPT.test(name));
+  const drafts = sources
+    .filter(
+      ({ name, text }) =>
+        /merge|join/i.test(text) && [CRDT_TYPE, CRDT_WORD].some((word) => word.test(`${name} ${text}`)),
+    )
     .flatMap((file) => {
       const program = parseSource(file.text, file.path);
-      return program
-        ? listCrdts(program).map((crdt) => ({ crdt, suggestion: suggestTest(owner, file, program, crdt) }))
-        : [];
+      return program ? listCrdts(program).map((crdt) => ({ file, program, crdt })) : [];
     })
     .sort((a, b) => countKnownParts(b.crdt) - countKnownParts(a.crdt))
-    .map(({ suggestion }) => suggestion);
+    .map(({ file, program, crdt }) => suggestTest(owner, file, program, crdt));
+  if (drafts.length > 0) return drafts;
+  return sources
+    .filter(({ name }) => CRDT_TYPE.test(basename(name)))
+    .map((file) => ({
+      title: "A hand-written CRDT",
+      file,
+      owner,
+      command: formatRerunCommand("converge", { crdt: "./my-replicas.ts" }),
+      notes: [
+        "It exports no merge function. First define in my-replicas.ts how its replicas sync: see docs/guides/replicas.md.",
+      ],
+    }));
 }
 
 const countKnownParts = ({ members }: Crdt): number =>
