@@ -91,6 +91,9 @@ const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   arrive: KIND.deliver,
   clock: KIND.clock,
   drop: KIND.lose,
+  cut: KIND.cut,
+  heal: KIND.heal,
+  restart: KIND.restart,
 };
 
 const toEventKind = ({ event }: RecordedStep, drawn: number): number => EVENT_KIND_BY_STEP[event] ?? drawn;
