@@ -185,7 +185,7 @@ export interface RedisServerOptions {
   /** The source address of the server's outgoing connections, by which the proxy recognises it: `127.0.2.1`. */
   sourceAddress?: string | undefined;
   /** The password that every client must give. */
-  password?: string;
+  password?: string | undefined;
   /** True to start a Redis Sentinel instead of a data server. */
   sentinel?: boolean;
   /** Additional redis.conf directives, which override the generated ones. */

@@ -277,7 +277,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
     found.ref.path,
   );
   const lock = await createLock({
-    nodes: nodes.map(({ host, port, password }): LockNode => ({ host, port, db: 0, password })),
+    nodes: nodes.map(({ host, port, password }): LockNode => ({ host, port, db: 0, ...(password && { password }) })),
     keyPrefix: `bench:${name}:`,
     clock: Date,
     options: {},

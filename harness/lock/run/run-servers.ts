@@ -207,7 +207,12 @@ async function openTopology(
   };
 }
 
-const loopback = ({ host, port, password }: RedisServer): LockNode => ({ host, port, db: 0, password });
+const loopback = ({ host, port, password }: RedisServer): LockNode => ({
+  host,
+  port,
+  db: 0,
+  ...(password && { password }),
+});
 
 const directNode = ({ direct, address }: RedisNodeHandle): LockNode =>
   lockNode(direct.path === undefined ? direct : address);

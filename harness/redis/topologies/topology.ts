@@ -13,7 +13,7 @@ export interface TopologyContext
   /** The name by which sentinels know the primary. Default: `holdfast`. */
   primaryName?: string;
   /** The password of the user `default` on every node. Sentinels ask for none. */
-  password?: string;
+  password?: string | undefined;
 }
 
 /** The sentinels that monitor a topology's primary. */
