@@ -55,6 +55,12 @@ const bundledPackages = new Set([
   "smtp-server",
   "tough-cookie",
   "execa",
+  "@exodus/bytes",
+  "@peculiar/asn1-schema",
+  "@peculiar/asn1-x509",
+  "cluster-key-slot",
+  "dns-packet",
+  "dotenv",
 ]);
 
 /** What the package exports; vitest's own helper is for ES modules only, as vitest is. */

@@ -1,7 +1,8 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { parse } from "dotenv";
 import { registerEnvSecrets } from "./secrets.ts";
-import { readTextFile, tryReadJsonFile } from "./text-file.ts";
+import { readModuleSource, refuseLargeFile, tryReadJsonFile } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
 /** A file from which the user's programs may load variables. */
@@ -139,25 +140,14 @@ export function listFolder(folder: string) {
   return tryOr(() => readdirSync(folder, { withFileTypes: true }), []);
 }
 
-/**
- * Matches a `.env` assignment as Node, dotenv or a shell would. Node's `parseEnv` is not used, because it drops the variable after
- * an invalid line.
- */
-const ASSIGNMENT = /^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|: )[ \t]*(?:"([^"]*)"|'([^']*)'|`([^`]*)`|(.*))/gm;
+/** No environment holds this much, and every value is searched for in everything that a run stores. */
+const MAX_ENV_FILE_BYTES = 10_000_000;
 
+/** @throws UsageError if the file is too large, because its secrets could not be redacted */
 export function readVariables(path: string): Record<string, string> {
-  let text: string;
-  try {
-    // Read only regular files: `.env` may be a Python virtual environment's folder, or a password manager's pipe.
-    text = statSync(path).isFile() ? readTextFile(path) : "";
-  } catch {
-    // Ignore an unreadable `.env` file, which the user's programs cannot load either.
-    return {};
-  }
-  return Object.fromEntries(
-    [...text.matchAll(ASSIGNMENT)].map(([, name, double, single, backticked, bare = ""]) => [
-      name,
-      double?.replaceAll("\\n", "\n") ?? single ?? backticked ?? bare.split(/(?:^|\s)#/)[0]!.trim(),
-    ]),
-  );
+  // Read only regular files: `.env` may be a Python virtual environment's folder, or a password manager's pipe.
+  if (!tryOr(() => statSync(path).isFile(), false)) return {};
+  refuseLargeFile(path, MAX_ENV_FILE_BYTES);
+  // Ignore an unreadable `.env` file, which the user's programs cannot load either.
+  return parse(tryOr(() => readModuleSource(path), ""));
 }

@@ -1,28 +1,23 @@
-import { constants } from "node:buffer";
+import { constants, isUtf8 } from "node:buffer";
 import { closeSync, openSync, readFileSync, readSync, statSync } from "node:fs";
+import { getBOMEncoding, legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 import JSON5 from "json5";
 import { UsageError } from "./errors.ts";
 import { tryOr } from "./try-or.ts";
 
-/** Reads users' text files, handling the encodings and line endings that editors, shells and Git produce. */
-
-/** Detects UTF-16, as PowerShell and Notepad write it, from the byte order mark or a zero byte in the first character. */
-export function detectUtf16Encoding([first, second]: Uint8Array): "utf-16le" | "utf-16be" | undefined {
-  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return "utf-16le";
-  return (first === 0xfe && second === 0xff) || (first === 0 && second) ? "utf-16be" : undefined;
-}
+// Reads users' text files. They are UTF-8, unless a byte order mark says that they are UTF-16.
 
 const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1e6).toLocaleString("en-US")} MB`;
 
 /**
- * Refuses a file that no string can hold, before anything tries to load it into memory. The caller reports a missing file.
+ * Refuses a file that no string can hold, or that exceeds `maxBytes`, before anything tries to load it into memory. The caller reports a missing file.
  * @throws UsageError that states the limit
  */
-export function refuseLargeFile(path: string): void {
+export function refuseLargeFile(path: string, maxBytes = constants.MAX_STRING_LENGTH): void {
   const size = tryOr(() => statSync(path).size, 0);
-  if (size <= constants.MAX_STRING_LENGTH) return;
+  if (size <= maxBytes) return;
   throw new UsageError(
-    `${path} is too large: it has ${inMegabytes(size)}, and the limit is ${inMegabytes(constants.MAX_STRING_LENGTH)}. Check that you named the right file.`,
+    `${path} is too large: it has ${inMegabytes(size)}, and the limit is ${inMegabytes(maxBytes)}. Check that you named the right file.`,
     { code: "TOO_LARGE" },
   );
 }
@@ -40,30 +35,23 @@ export function readFileStart(path: string, length: number): Buffer {
 
 /** Whether a file is in UTF-16, in which Node cannot load a module. */
 export const isUtf16File = (path: string): boolean =>
-  tryOr(() => detectUtf16Encoding(readFileStart(path, 2)) !== undefined, false);
+  tryOr(() => getBOMEncoding(readFileStart(path, 2)) !== null, false);
 
-/** A module's source as Node reads it, with its line endings unchanged. Unlike Node, it also decodes UTF-16. */
-export function readModuleSource(path: string): string {
-  const bytes = readFileSync(path);
-  return new TextDecoder(detectUtf16Encoding(bytes) ?? "utf-8").decode(bytes);
-}
+/** A file's text as Node reads it, with its line endings unchanged, and U+FFFD for invalid bytes. Unlike Node, it also decodes UTF-16. */
+export const readModuleSource = (path: string): string => legacyHookDecode(readFileSync(path));
 
-/** The text of a file, without a byte order mark, and with `\n` at the end of lines. @throws UsageError if no string can hold it */
+/**
+ * The text of a file, without a byte order mark, and with `\n` at the end of lines.
+ * @throws UsageError if no string can hold it, or if it has another encoding, which could only be guessed
+ */
 export function readTextFile(path: string): string {
   refuseLargeFile(path);
   const bytes = readFileSync(path);
-  let text: string;
-  try {
-    text = new TextDecoder(detectUtf16Encoding(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
-  } catch {
-    text = new TextDecoder(detectUtf16Encoding(bytes) ?? "windows-1252").decode(bytes);
-  }
-  return text.replace(/\r+\n|\r/g, "\n");
+  const text = legacyHookDecode(bytes).replace(/\r+\n|\r/g, "\n");
+  if (getBOMEncoding(bytes)?.startsWith("utf-16") || (isUtf8(bytes) && !bytes.subarray(0, 2).includes(0))) return text;
+  const line = text.slice(0, text.search(/[\0\ufffd]/)).split("\n").length;
+  throw new UsageError(`${path} is not UTF-8 text (line ${line}). Save it as UTF-8.`, { code: "BAD_ENCODING" });
 }
-
-/** Replaces no-break spaces with plain ones in YAML indents and after `:` and `-`. YAML copied from a web page often has them. */
-export const replaceNoBreakSpacesInYaml = (yaml: string): string =>
-  yaml.replace(/\u00a0(?<=(?:^|[:-])[ \u00a0]+)/gm, " ");
 
 /**
  * Reads JSON, also with comments and trailing commas.

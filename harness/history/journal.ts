@@ -1,12 +1,13 @@
 import { closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import TinyQueue from "tinyqueue";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { UsageError } from "../core/errors.ts";
 import { hasKnownSecret, redactRegisteredSecretsIn, redactSecrets } from "../core/secrets.ts";
 import { storageErrorOf, withStorageErrors } from "../core/storage-error.ts";
-import { detectUtf16Encoding, readTextFile } from "../core/text-file.ts";
+import { readTextFile } from "../core/text-file.ts";
 
 export const HISTORY_FILE = "history.ndjson";
 export const JOURNALS_FOLDER = "journals";
@@ -417,6 +418,6 @@ function countLines(buffer: Buffer, end: number): number {
   return newlines;
 }
 
-/** Detects a file that another tool re-encoded, by UTF-16, a byte order mark or carriage returns. Such a file is read in one piece. */
+/** Detects a file that another tool re-encoded, by a byte order mark or carriage returns. Such a file is read in one piece. */
 const wasSavedAgain = (start: Buffer): boolean =>
-  detectUtf16Encoding(start) !== undefined || start[0] === 0xef || start.subarray(0, 1 << 16).includes("\r");
+  getBOMEncoding(start) !== null || start.subarray(0, 1 << 16).includes("\r");

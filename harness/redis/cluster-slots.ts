@@ -1,19 +1,11 @@
 import { exists } from "@ioredis/commands";
+import calculateSlot from "cluster-key-slot";
 import { findKeys } from "./commands.ts";
 
 export const SLOTS = 16_384;
 
-/** The hash slot of a key. If it has a hash tag, as in `{user:1}:cart`, only the tag counts. Source: Redis cluster specification. */
-export function keySlot(key: string): number {
-  const tag = /^[^{]*\{([^}]+)\}/.exec(key)?.[1];
-  let crc = 0;
-  // Redis Cluster hashes keys with the XMODEM variant of CRC16.
-  for (const byte of Buffer.from(tag ?? key)) {
-    crc ^= byte << 8;
-    for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
-  }
-  return crc % SLOTS;
-}
+/** The hash slot of a key. If it has a hash tag, as in `{user:1}:cart`, only the tag counts. */
+export const keySlot: (key: string) => number = calculateSlot;
 
 /** A command that Redis Cluster would refuse, with two of its keys that are in different slots. */
 export interface CrossSlot {

@@ -30,12 +30,14 @@ export interface AcceptedFinding extends FindingIdentity {
  * Selects the known findings of these programs, locks or CRDTs. A program's command may contain secrets, so names are redacted as in
  * the known-findings file.
  */
-export const selectAcceptedFindings = (
+export function selectAcceptedFindings(
   accepted: readonly AcceptedFinding[],
   command: CommandWithKnownFindings,
   subjects: readonly string[],
-): AcceptedFinding[] =>
-  accepted.filter((entry) => appliesTo(entry, command) && redactSecretsIn(subjects).includes(entry.subject));
+): AcceptedFinding[] {
+  const names = redactSecretsIn(subjects);
+  return accepted.filter((entry) => appliesTo(entry, command) && names.includes(entry.subject));
+}
 
 const LOCK_COMMANDS: readonly string[] = ["lock", "explore"];
 

@@ -1,3 +1,4 @@
+import { quote } from "shell-quote";
 import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
@@ -103,6 +104,6 @@ function formatAcceptCommand({ id, argv }: Result, { findings }: Defect, number:
   );
   const out = argv.flatMap((word, at) => (argv[at - 1] === "--out" ? word : (/^--out=(.*)/.exec(word)?.[1] ?? [])))[0];
   const run = out === undefined ? id : `${out.replace(/\/$/, "")}/${id}`;
-  const quoted = /^[\w./-]+$/.test(run) ? run : `'${run.replaceAll("'", "'\\''")}'`;
+  const quoted = quote([run]);
   return `npx harness accept ${quoted} --defect ${number}${failsOpen ? " --reason 'Fails open'" : ""}`;
 }

@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runLock } from "../../harness/api/library.ts";
@@ -8,6 +8,7 @@ import { isSimulationCounterexample, readCounterexample } from "../../harness/co
 import { parseWorkloadText } from "../../harness/commands/workloads.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../harness/core/config/option.ts";
 import { parseRate } from "../../harness/core/config/units.ts";
+import { findEnvFiles } from "../../harness/core/env-files.ts";
 import { loadModule } from "../../harness/core/load-module.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { parseJson, readTextFile } from "../../harness/core/text-file.ts";
@@ -51,11 +52,8 @@ describe.each([
   ["with a byte order mark", (text) => `\ufeff${text}`],
   ["with CR LF", (text) => text.replaceAll("\n", "\r\n")],
   ["with CR", (text) => text.replaceAll("\n", "\r")],
-  ["from a web page", (text) => text.replaceAll(/(?<=^|^ |[:-]) /gm, "\u00a0")],
   ["as UTF-16", (text) => utf16(`\ufeff${text}`)],
-  ["as UTF-16 without a mark", utf16],
   ["as UTF-16, big-endian", (text) => utf16(`\ufeff${text}`).swap16()],
-  ["as Windows-1252", (text) => Buffer.from(text, "latin1")],
 ])("input files that were saved %s", (_how, save) => {
   test("a re-encoded text file reads unchanged", () => {
     expect(readTextFile(saved("a.txt", save("250µs\nzwölf\n")).path)).toBe("250µs\nzwölf\n");
@@ -75,6 +73,29 @@ describe.each([
     const { folder } = saved("harness.config.yaml", save("lock:\n  workers: 6\n  rate: 1.200\n  ttl:\nconverge:\n"));
     expect((await readConfigFile({ cwd: folder })).given("lock").texts).toEqual({ workers: ["6"], rate: ["1.200"] });
   });
+});
+
+test.each([
+  ["Windows-1252", Buffer.from("a\nzwölf\n", "latin1"), 2],
+  ["UTF-16 without a mark", utf16("a\n"), 1],
+])("a file in %s is refused, not guessed", (_, content, line) => {
+  expect(() => readTextFile(saved("a.txt", content).path)).toThrow(`a.txt is not UTF-8 text (line ${line}). Save it`);
+});
+
+test.each(["lock:\n\u00a0\u00a0workers: 6\n", "lock:\n  workers:\u00a06\n"])(
+  "YAML with no-break spaces is refused, not misread: %j",
+  async (text) => {
+    const { folder } = saved("harness.config.yaml", text);
+    await expect(async () => (await readConfigFile({ cwd: folder })).given("lock")).rejects.toMatchObject({
+      exitCode: 64,
+    });
+  },
+);
+
+test("a huge .env is refused with its size", () => {
+  const { folder, path } = saved(".env", "A=1");
+  truncateSync(path, 3e9);
+  expect(() => findEnvFiles(folder)).toThrow(".env is too large: it has 3,000 MB, and the limit is 10 MB.");
 });
 
 test.each([

@@ -18,7 +18,7 @@ const commandIn = (output: string) => /npx harness .*/.exec(output)?.[0] ?? expe
 const CLIENT = 'new (require("ioredis"))().on("error", () => {})';
 /** A project that caches Redis clients in three ways. Each would be stale if simulated processes shared globals or packages. */
 const MONOREPO = {
-  "tsconfig.json": '{ "extends": ["not-installed", "./config/base.json"] }',
+  "tsconfig.json": '{ "extends": ["./config/base.json"] }',
   "config/base.json": '{ "compilerOptions": { "experimentalDecorators": true, "paths": { "@/*": ["../src/*"] } } }',
   "src/client.cjs": `exports.onGlobal = globalThis.appRedis ??= ${CLIENT};`,
   "node_modules/pool/package.json": "{}",

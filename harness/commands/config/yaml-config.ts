@@ -1,5 +1,4 @@
 import { parse } from "yaml";
-import { replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
 
 /**
  * Parses a YAML configuration, keeping scalars as strings, because YAML would reinterpret `1.200` and `010`. Drops keys without a
@@ -7,5 +6,5 @@ import { replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
  */
 export function parseYamlConfig(text: string): unknown {
   const omitEmpty = (_: unknown, value: unknown) => (value === "" ? undefined : value);
-  return parse(replaceNoBreakSpacesInYaml(text), omitEmpty, { schema: "failsafe", merge: true }) ?? {};
+  return parse(text, omitEmpty, { schema: "failsafe", merge: true }) ?? {};
 }

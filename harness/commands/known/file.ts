@@ -4,7 +4,7 @@ import { z } from "zod";
 import { groupBy } from "../../core/collections.ts";
 import { describeSchemaIssues, messageOf, UsageError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
-import { readTextFile, replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
+import { readTextFile, refuseLargeFile } from "../../core/text-file.ts";
 import { type AcceptedFinding, describeAffectedJobCount } from "../../results/known.ts";
 import { writeAtomically } from "../../results/store.ts";
 import {
@@ -14,6 +14,8 @@ import {
 } from "../../results/tested.ts";
 
 const SCHEMA = "harness.known/1";
+/** Room for about 5,000 entries. Every run parses the file, which takes seconds for each megabyte. */
+const MAX_FILE_BYTES = 2_000_000;
 const NO_FAULT = "none";
 
 const entrySchema = z.strictObject({
@@ -71,10 +73,11 @@ schema: ${SCHEMA}
 function openFile(path: string): { document: Document; entries: AcceptedFinding[] } {
   const refused = (problem: string, next = "Correct it, or name another file with --known") =>
     new UsageError(`${path} cannot be read as known findings: ${problem}. ${next}.`, { code: "BAD_KNOWN" });
+  refuseLargeFile(path, MAX_FILE_BYTES);
   let document: Document;
   let value: unknown;
   try {
-    const text = existsSync(path) ? replaceNoBreakSpacesInYaml(readTextFile(path)) : "";
+    const text = existsSync(path) ? readTextFile(path) : "";
     const hasOnlyComments = text.split("\n").every((line) => /^\s*(#|$)/.test(line));
     document = parseDocument(hasOnlyComments ? `${text}\n${NEW_FILE}`.trimStart() : text, { schema: "failsafe" });
     if (document.errors[0]) throw document.errors[0];

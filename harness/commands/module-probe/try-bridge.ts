@@ -2,7 +2,7 @@ import { extname } from "node:path";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
 import { deferred } from "../../core/deferred.ts";
 import { messageOf } from "../../core/errors.ts";
-import { readTextFile } from "../../core/text-file.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import { awaitWithIdleTimeout, createFailureChannel, TIMED_OUT } from "../../core/waiting.ts";
 import { createNonJavaScriptLock } from "../../lock/bridge/bridged-lock.ts";
 import { BRIDGE_GUIDE_PATH, detectLockLanguage } from "../../lock/bridge/languages.ts";
@@ -29,7 +29,7 @@ export async function probeNonJavaScriptLock(
   if (unknown !== undefined)
     return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);
   // Only Node's connections can be redirected, so never start a non-JavaScript lock that may have a hard-coded Redis address.
-  if (language && !/REDIS_(URL|PORT)/.test(readTextFile(path)))
+  if (language && !/REDIS_(URL|PORT)/.test(readModuleSource(path)))
     return refuse(
       `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,
     );

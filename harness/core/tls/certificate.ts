@@ -1,32 +1,13 @@
 import { generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign, X509Certificate } from "node:crypto";
+import { AsnConvert, OctetString } from "@peculiar/asn1-schema";
+import * as x509 from "@peculiar/asn1-x509";
 
-// Generates X.509 certificates (RFC 5280, section 4.1), because Node cannot, and a machine may lack openssl.
+// Generates X.509 certificates (RFC 5280), because Node cannot, and a machine may lack openssl.
 
-/** Encodes an ASN.1 DER value. Its content must be shorter than 64 KB. */
-function der(tag: number, ...parts: Buffer[]): Buffer {
-  const content = Buffer.concat(parts);
-  const { length } = content;
-  const size = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
-  return Buffer.concat([Buffer.from([tag, ...size]), content]);
-}
-
-const sequence = (...parts: Buffer[]): Buffer => der(0x30, ...parts);
-const objectId = (hex: string): Buffer => der(0x06, Buffer.from(hex, "hex"));
-const utcTime = (text: string): Buffer => der(0x17, Buffer.from(text));
-
-const VERSION_3 = der(0xa0, der(0x02, Buffer.from([2])));
-const ECDSA_WITH_SHA256 = sequence(objectId("2a8648ce3d040302"));
-const COMMON_NAME = objectId("550403");
-const SUBJECT_ALT_NAME = objectId("551d11");
-const SUBJECT_KEY_ID = objectId("551d0e");
-const AUTHORITY_KEY_ID = objectId("551d23");
-const TRUE = der(0x01, Buffer.from([0xff]));
-/** The critical extensions basicConstraints (cA) and keyUsage (keyCertSign). */
-const IS_AUTHORITY = sequence(objectId("551d13"), TRUE, der(0x04, sequence(TRUE)));
-const SIGNS_CERTIFICATES = sequence(objectId("551d0f"), TRUE, der(0x04, der(0x03, Buffer.from([2, 4]))));
+const ECDSA_WITH_SHA256 = new x509.AlgorithmIdentifier({ algorithm: "1.2.840.10045.4.3.2" });
+const COMMON_NAME = "2.5.4.3";
 /** Valid from 1970 to 2049, so that even a client with a fake clock accepts the certificate. */
-const VALIDITY = sequence(utcTime("700101000000Z"), utcTime("491231235959Z"));
-const LOOPBACK_ADDRESS = der(0x87, Buffer.from([127, 0, 0, 1]));
+const VALIDITY = new x509.Validity({ notBefore: new Date(0), notAfter: new Date("2049-12-31T23:59:59Z") });
 
 /** A certificate with its private key. Both are PEM. */
 export interface Certificate {
@@ -36,38 +17,51 @@ export interface Certificate {
 
 interface Identity extends KeyPairKeyObjectResult {
   serial: Buffer;
-  name: Buffer;
+  name: x509.Name;
 }
 
 function makeIdentity(): Identity {
   // A leading 1 keeps the DER-encoded serial number positive.
   const serial = Buffer.concat([Buffer.from([1]), randomBytes(8)]);
   // Use a unique subject name, because a client that trusts several certificates looks them up by name.
-  const name = sequence(der(0x31, sequence(COMMON_NAME, der(0x0c, Buffer.from(`Holdfast ${serial.toString("hex")}`)))));
+  const value = new x509.AttributeValue({ utf8String: `Holdfast ${serial.toString("hex")}` });
+  const name = new x509.Name([
+    new x509.RelativeDistinguishedName([new x509.AttributeTypeAndValue({ type: COMMON_NAME, value })]),
+  ]);
   return { ...generateKeyPairSync("ec", { namedCurve: "P-256" }), serial, name };
 }
 
-function certify(subject: Identity, issuer: Identity, extensions: readonly Buffer[]): Certificate {
-  const body = sequence(
-    VERSION_3,
-    der(0x02, subject.serial),
-    ECDSA_WITH_SHA256,
-    issuer.name,
-    VALIDITY,
-    subject.name,
-    subject.publicKey.export({ type: "spki", format: "der" }),
-    der(0xa3, sequence(...extensions)),
+const toArrayBuffer = (bytes: Buffer): ArrayBuffer => new Uint8Array(bytes).buffer;
+
+function certify(subject: Identity, issuer: Identity, extensions: x509.Extension[]): Certificate {
+  const publicKey = subject.publicKey.export({ type: "spki", format: "der" });
+  const tbsCertificate = new x509.TBSCertificate({
+    version: x509.Version.v3,
+    serialNumber: toArrayBuffer(subject.serial),
+    signature: ECDSA_WITH_SHA256,
+    issuer: issuer.name,
+    validity: VALIDITY,
+    subject: subject.name,
+    subjectPublicKeyInfo: AsnConvert.parse(publicKey, x509.SubjectPublicKeyInfo),
+    extensions: new x509.Extensions(extensions),
+  });
+  const signatureValue = toArrayBuffer(
+    sign("sha256", Buffer.from(AsnConvert.serialize(tbsCertificate)), issuer.privateKey),
   );
-  const signature = der(0x03, Buffer.from([0]), sign("sha256", body, issuer.privateKey));
+  const signed = new x509.Certificate({ tbsCertificate, signatureAlgorithm: ECDSA_WITH_SHA256, signatureValue });
   return {
     key: String(subject.privateKey.export({ type: "pkcs8", format: "pem" })),
-    cert: new X509Certificate(sequence(body, ECDSA_WITH_SHA256, signature)).toString(),
+    cert: new X509Certificate(Buffer.from(AsnConvert.serialize(signed))).toString(),
   };
 }
 
-function encodeHostNames(hosts: readonly string[]): Buffer {
-  const names = sequence(...["localhost", ...hosts].map((host) => der(0x82, Buffer.from(host))), LOOPBACK_ADDRESS);
-  return sequence(SUBJECT_ALT_NAME, der(0x04, names));
+const makeExtension = (extnID: string, value: unknown, critical = false): x509.Extension =>
+  new x509.Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(value)) });
+
+function encodeHostNames(hosts: readonly string[]): x509.Extension {
+  const names = [...["localhost", ...hosts].map((dNSName) => ({ dNSName })), { iPAddress: "127.0.0.1" }];
+  const value = new x509.SubjectAlternativeName(names.map((name) => new x509.GeneralName(name)));
+  return makeExtension(x509.id_ce_subjectAltName, value);
 }
 
 /** A new key, and a self-signed certificate for `localhost`, `127.0.0.1` and further hosts. */
@@ -80,10 +74,15 @@ export function makeCertificate(hosts: readonly string[] = []): Certificate {
 export function makeAuthority(): { cert: string; issue(host: string): Certificate } {
   const authority = makeIdentity();
   // Strict verification, the default since Python 3.13, requires the key identifiers and the key usage.
-  const ownId = sequence(SUBJECT_KEY_ID, der(0x04, der(0x04, authority.serial)));
-  const issuerId = sequence(AUTHORITY_KEY_ID, der(0x04, sequence(der(0x80, authority.serial))));
+  const keyIdentifier = new x509.SubjectKeyIdentifier(authority.serial);
+  const issuerId = makeExtension(x509.id_ce_authorityKeyIdentifier, new x509.AuthorityKeyIdentifier({ keyIdentifier }));
+  const ofAuthority = [
+    makeExtension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: true }), true),
+    makeExtension(x509.id_ce_keyUsage, new x509.KeyUsage(x509.KeyUsageFlags.keyCertSign), true),
+    makeExtension(x509.id_ce_subjectKeyIdentifier, keyIdentifier),
+  ];
   return {
-    cert: certify(authority, authority, [IS_AUTHORITY, SIGNS_CERTIFICATES, ownId]).cert,
+    cert: certify(authority, authority, ofAuthority).cert,
     issue: (host) => certify(makeIdentity(), authority, [encodeHostNames([host]), issuerId]),
   };
 }

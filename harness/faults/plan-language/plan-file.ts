@@ -1,6 +1,5 @@
 import { isMap, isScalar, isSeq, LineCounter, type Node, parseDocument } from "yaml";
 import { UsageError } from "../../core/errors.ts";
-import { replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
 import { type FaultEntry, parseEntries, planError, type Source, type Token, tokenAt } from "./parse.ts";
 
 /**
@@ -9,7 +8,7 @@ import { type FaultEntry, parseEntries, planError, type Source, type Token, toke
  */
 export function parseStructured(source: Source): FaultEntry[] {
   const lines = new LineCounter();
-  const document = parseDocument(replaceNoBreakSpacesInYaml(withoutJsonComments(source.text)), { lineCounter: lines });
+  const document = parseDocument(withoutJsonComments(source.text), { lineCounter: lines });
   const [error] = document.errors;
   if (error) {
     const { line, col } = lines.linePos(error.pos[0]);

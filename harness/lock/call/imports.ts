@@ -4,7 +4,7 @@ import { dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
+import { readModuleSource, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
@@ -40,7 +40,8 @@ const EXPORT = /^export\s+(?:async\s+)?(?:function|class|const|let)\s+([\w$]+)|^
 /** How many levels of imports to follow: the lock's file, an index file, and the service behind it. */
 const DEPTH = 3;
 
-export const readSource = (file: string): string => withRealFileSystem(() => tryOr(() => readTextFile(file), ""));
+export const readSource = (file: string): string =>
+  withRealFileSystem(() => tryOr(() => readModuleSource(file).replaceAll("\r\n", "\n"), ""));
 
 /** Resolves an import to a file in the user's project. Undefined for Node's built-in modules and installed packages. */
 export function resolveProjectFile({ specifier, from }: Omit<ImportBinding, "exported">): string | undefined {

@@ -1,45 +1,28 @@
 // The DNS server of a private network. It leads programs in any language to the default stubs, even if they ignore HTTP_PROXY, as SMTP clients do.
 import { createSocket, type Socket } from "node:dgram";
+import dns from "dns-packet";
+import { tryOr } from "../../core/try-or.ts";
 import { STUB_ADDRESS } from "../../sandbox/namespaces.ts";
 
 const DNS_PORT = 53;
-const HEADER_BYTES = 12;
-const TYPE_AND_CLASS_BYTES = 4;
-const TYPE_A = 1;
-/** A response without an error, from a recursive server. */
-const RESPONSE_FLAGS = 0x8180;
-/** An A record for the question's name, with a TTL of 0 (RFC 1035, section 4.1.3). */
-const ANSWER = Buffer.from([
-  0xc0,
-  HEADER_BYTES,
-  0,
-  TYPE_A,
-  0,
-  1,
-  0,
-  0,
-  0,
-  0,
-  0,
-  4,
-  ...STUB_ADDRESS.split(".").map(Number),
-]);
 
-/** Answers an A query with the stubs' address, and any other query with no records. Undefined if the query is malformed. */
-function answerQuery(query: Buffer): Buffer | undefined {
-  const nameEnd = query.indexOf(0, HEADER_BYTES) + 1;
-  if (nameEnd === 0 || query.length < nameEnd + TYPE_AND_CLASS_BYTES) return undefined;
-  const answers = query.readUInt16BE(nameEnd) === TYPE_A ? [ANSWER] : [];
-  const header = Buffer.alloc(HEADER_BYTES);
-  for (const [index, field] of [query.readUInt16BE(0), RESPONSE_FLAGS, 1, answers.length].entries())
-    header.writeUInt16BE(field, 2 * index);
-  return Buffer.concat([header, query.subarray(HEADER_BYTES, nameEnd + TYPE_AND_CLASS_BYTES), ...answers]);
+/** Answers an A query with the stubs' address, and any other query with no records. @throws Error if the query is malformed */
+function answerQuery(query: Buffer): Buffer {
+  const { id, questions = [] } = dns.decode(query);
+  const answers = questions.flatMap(({ type, name }) => (type === "A" ? { type, name, data: STUB_ADDRESS } : []));
+  return dns.encode({
+    type: "response",
+    id,
+    flags: dns.RECURSION_DESIRED | dns.RECURSION_AVAILABLE,
+    questions,
+    answers,
+  });
 }
 
 /** If the port cannot be bound, names stay unresolvable, and the job fails with its own error. */
 export function startNameServer(): Socket {
   const server = createSocket("udp4", (query, { port, address }) => {
-    const response = answerQuery(query);
+    const response = tryOr(() => answerQuery(query), undefined);
     if (response) server.send(response, port, address);
   });
   return server

@@ -3,7 +3,7 @@ import { basename, join, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { parse } from "shell-quote";
 import { UnavailableError, UsageError } from "../../core/errors.ts";
-import { readTextFile } from "../../core/text-file.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import type { Environment } from "../shell.ts";
 import { findNodeProgram, type ManagerCall, type Refuse, readManagerCall, readScripts } from "./package-manager.ts";
@@ -120,7 +120,8 @@ function readNodeArguments(words: string[], cwd: string, env: Environment, refus
       preloads.push(resolveFile(value, join(cwd, "package.json"), flag === "--import" ? "import" : "require"));
       // The working folder of a simulation need not be that of the command.
       if (value === "dotenv/config" && cwd !== process.cwd()) fromFiles.DOTENV_CONFIG_PATH = join(cwd, ".env");
-    } else if (existsSync(resolve(cwd, value))) Object.assign(fromFiles, parseEnv(readTextFile(resolve(cwd, value))));
+    } else if (existsSync(resolve(cwd, value)))
+      Object.assign(fromFiles, parseEnv(readModuleSource(resolve(cwd, value))));
     else if (flag === "--env-file")
       throw new UsageError(`There is no file ${value} in ${cwd}. Check the path after --env-file.`);
   }

@@ -1,17 +1,10 @@
 import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
 import { dirname, join, resolve } from "node:path";
-import {
-  createFilesMatcher,
-  createPathsMatcher,
-  findTsconfig,
-  parseTsconfig,
-  type TsConfigJsonResolved,
-} from "get-tsconfig";
+import { createFilesMatcher, createPathsMatcher, findTsconfig, parseTsconfig } from "get-tsconfig";
 import { z } from "zod";
-import { messageOf } from "../../core/errors.ts";
+import { messageOf, UsageError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
+import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { findPackageVersion } from "./workspace-sources.ts";
 
@@ -28,10 +21,6 @@ const optionsSchema = z.object({
 });
 const packageSchema = z.object({ type: z.string().optional() });
 const referencesSchema = z.array(z.object({ path: z.string() })).catch([]);
-const configSchema = z.object({
-  extends: z.union([z.string(), z.array(z.string())]).default([]),
-  compilerOptions: optionsSchema.default({}),
-});
 type CompilerOptions = z.infer<typeof optionsSchema>;
 
 const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
@@ -61,11 +50,8 @@ function listProjects(root: string): Project[] {
   const paths = new Set([root]);
   const projects: Project[] = [];
   for (const path of paths) {
-    const config: TsConfigJsonResolved = tryOr(() => parseTsconfig(path), undefined) ?? {
-      ...Object(tryReadJsonFile(path)),
-    };
-    // Drop `extends`, because `createFilesMatcher` rejects a config with an unresolved base.
-    Reflect.deleteProperty(config, "extends");
+    // `findOptions` reports a config that cannot be read, once a file of its project is compiled.
+    const config = tryOr(() => parseTsconfig(path), undefined) ?? {};
     projects.push({
       path,
       includes: tryOr(
@@ -126,7 +112,7 @@ export function listAliasTargets(name: string, from: string): string[] {
 /** Lists an import's candidate paths if it matches a `paths` entry in the importing file's own tsconfig. */
 export function listMappedTargets(name: string, from: string): string[] {
   const path = findConfig(from);
-  const isMapped = Object.keys(findOptions(path).paths ?? {}).some((pattern) => {
+  const isMapped = Object.keys(tryOr(() => findOptions(path).paths, undefined) ?? {}).some((pattern) => {
     const [prefix = "", suffix] = pattern.split("*");
     return suffix === undefined ? name === prefix : name.startsWith(prefix) && name.endsWith(suffix);
   });
@@ -135,18 +121,11 @@ export function listMappedTargets(name: string, from: string): string[] {
 
 function matchAlias(name: string, path: string | undefined): string[] {
   if (path === undefined) return [];
-  return getOrCompute(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? [];
-}
-
-function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
-  try {
-    return createPathsMatcher({ path, config: parseTsconfig(path) });
-  } catch {
-    // get-tsconfig throws if an extended config is missing, so fall back to merging those that exist.
-    const { baseUrl, paths, folderOfPaths } = mergeExistingConfigs(path, []);
-    const compilerOptions = { baseUrl: baseUrl ?? folderOfPaths ?? ".", paths: paths ?? {} };
-    return createPathsMatcher({ path, config: { compilerOptions } });
-  }
+  return (
+    getOrCompute(matchers, path, () => tryOr(() => createPathsMatcher({ path, config: parseTsconfig(path) }), null))?.(
+      name,
+    ) ?? []
+  );
 }
 
 function isInEsmPackage(folder: string): boolean {
@@ -163,30 +142,8 @@ const findOptions = (path: string | undefined): CompilerOptions =>
 function readOptions(path: string): CompilerOptions {
   try {
     return optionsSchema.parse(parseTsconfig(path).compilerOptions ?? {});
-  } catch {
-    // get-tsconfig throws if any base is missing, as a development dependency may be.
-    return mergeExistingConfigs(path, []);
-  }
-}
-
-/** Merges a config's options with those of its bases, skipping missing and circular ones. `chain` lists the files that extend it. */
-function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerOptions & { folderOfPaths?: string } {
-  if (chain.includes(path)) return {};
-  let config: z.infer<typeof configSchema>;
-  try {
-    config = configSchema.parse(parseJson(readTextFile(path).trim() || "{}"));
   } catch (error) {
-    throw new Error(`${path} cannot be read: ${messageOf(error)}`);
+    const problem = messageOf(error).replace(/\.$/, "");
+    throw new UsageError(`${path} cannot be read: ${problem}. Correct it, or install the package that it extends.`);
   }
-  const bases = [config.extends].flat().flatMap((name) => findBaseConfig(name, path) ?? []);
-  const inherited = bases.map((base) => mergeExistingConfigs(base, [...chain, path]));
-  // `baseUrl` and `paths` are relative to the config file that sets them.
-  const { baseUrl, paths } = config.compilerOptions;
-  const folders = [baseUrl && { baseUrl: resolve(dirname(path), baseUrl) }, paths && { folderOfPaths: dirname(path) }];
-  return Object.assign({}, ...inherited, config.compilerOptions, ...folders);
 }
-
-const findBaseConfig = (name: string, from: string): string | undefined =>
-  [name, `${name}.json`, `${name}/tsconfig.json`]
-    .map((candidate) => tryOr(() => createRequire(from).resolve(candidate), ""))
-    .find((path) => path.endsWith(".json"));

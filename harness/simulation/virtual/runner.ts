@@ -1,5 +1,5 @@
 import { UnavailableError, UsageError } from "../../core/errors.ts";
-import { readTextFile } from "../../core/text-file.ts";
+import { readModuleSource } from "../../core/text-file.ts";
 import { backendCpu } from "../../postgres/backend.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../../postgres/setup.ts";
 import type { ScheduleRunRequest, ScheduleRunResult } from "../../search/observed.ts";
@@ -172,7 +172,8 @@ async function attempt(
     if (!setup.isSetup) await setup.cluster?.reset();
   }
   // If a file with a `postgres` option failed to load, retry with a server. Its top-level code may need DATABASE_URL or a connection.
-  if (!isLoaded && !setup.cluster && /\bpostgres\s*[:,}]/.test(readTextFile(simulation.file))) throw needsPostgres();
+  if (!isLoaded && !setup.cluster && /\bpostgres\s*[:,}]/.test(readModuleSource(simulation.file)))
+    throw needsPostgres();
   if (!scene.isOver)
     throw new UsageError(`${simulation.file} never finishes loading. Move its top-level await into the simulation.`);
   return describeRun();

@@ -148,3 +148,7 @@ test("known findings are written as YAML blocks, separated by blank lines", () =
     `    example: "It said: no"\n    reason: why\n`;
   expect(readFileSync(path, "utf8")).toContain(`findings:\n${entry("never", "a + b")}\n${entry("p", "none")}`);
 });
+
+test("a known-findings file above the limit is refused before it is parsed", () => {
+  expect(() => readKnownFindingsFile(fileWith("[".repeat(3e6)))).toThrow("it has 3 MB, and the limit is 2 MB");
+});

@@ -1,30 +1,21 @@
-import { realpathSync, writeFileSync } from "node:fs";
+import { realpathSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { resolveFile } from "../../../../../harness/simulation/scene/resolve.ts";
 import { findEmit } from "../../../../../harness/simulation/scene/tsconfig.ts";
 import { writeProject } from "../../../../fixtures/locks/application/project.ts";
-import { folderForTest } from "../../../../support/run-harness.ts";
 
-test.each([
-  ["./base", true],
-  [["./base", "@tsconfig/not-installed"], true],
-  ["./partial", true],
-  ["@tsconfig/not-installed", false],
-  ["./tsconfig.json", false],
-])("a tsconfig.json that extends %j keeps the options of the files that exist", (base, experimentalDecorators) => {
-  const folder = folderForTest();
-  writeFileSync(join(folder, "partial.json"), '{ "extends": ["./missing", "./base.json"] }');
-  writeFileSync(join(folder, "base.json"), '{ "compilerOptions": { "experimentalDecorators": true } }');
-  writeFileSync(
-    join(folder, "tsconfig.json"),
-    `\ufeff{ "extends": ${JSON.stringify(base)}, "compilerOptions": { "module": "CommonJS" }, }`,
-  );
-  expect(findEmit(join(folder, "src/a.ts"))).toMatchObject({
+test("a tsconfig.json has the options of its base, and is refused if that is missing", () => {
+  const extending = (base) =>
+    writeProject({
+      "base.json": '{ "compilerOptions": { "experimentalDecorators": true } }',
+      "tsconfig.json": `\ufeff{ "extends": "${base}", "compilerOptions": { "module": "CommonJS" }, }`,
+    });
+  expect(findEmit(join(extending("./base"), "src/a.ts"))).toMatchObject({
     isCommonJs: true,
-    esModuleInterop: false,
-    experimentalDecorators,
+    experimentalDecorators: true,
   });
+  expect(() => findEmit(join(extending("@tsconfig/absent"), "a.ts"))).toThrow(/@tsconfig\/absent.*install the package/);
 });
 
 test.each([
