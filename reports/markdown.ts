@@ -154,7 +154,7 @@ function renderDefects(defects: readonly Defect[]): string {
 }
 
 function renderDefectBody(defect: Defect): string {
-  const { place, notes, output = [], trigger, fix, replay, details = [], types = [] } = defect;
+  const { place, notes, output = [], trigger, contrast, fix, replay, details = [], types = [] } = defect;
   const steps = renderCodeAndSteps(defect, createTerminalStyles(false), 120).replace(/^ {3}/gm, "");
   const small = [...details, ...(types.length > 0 ? [`Finding type: ${types.map(findingTag).join(", ")}`] : [])];
   const parts = [
@@ -164,6 +164,7 @@ function renderDefectBody(defect: Defect): string {
     ...notes.map((note) => inline(note, 1500).replace(/^[-+=]/, "\\$&")),
     output.length > 0 && codeBlock(output.map((line) => escapeAndTruncate(line, 400)).join("\n")),
     trigger && `**Trigger:** ${inline(trigger, 1500)}`,
+    contrast && `**Passes:** ${inline(contrast, 1500)}`,
     fix && `**Fix:** ${inline(fix, 1000)}`,
     replay && codeBlock(escapeAndTruncate(replay, 2000), "sh"),
     small.length > 0 && `<sub>${inline(small.join(" "), 1500)}</sub>`,

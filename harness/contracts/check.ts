@@ -31,6 +31,8 @@ export interface Finding {
   limit?: Limit | undefined;
   /** The finding that it follows from, as `check: class`. */
   causedBy?: string | undefined;
+  /** The kind of event that first went wrong, as `check: class`, if that is not this finding's own. No check need have reported it. */
+  beganWith?: string | undefined;
   /** Absent: the events show no cause. */
   diagnosis?: Diagnosis | undefined;
   /** The title of its class, for a check that reports do not know. */

@@ -54,6 +54,12 @@ export const MISSING_TIMEOUT = "hang: no timeout";
 /** The tag under which a root cause is accepted and compared. Findings that describe one defect share it. */
 export const nameRootCause = (tag: string): string => (KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag);
 
+/** Whether the same kind of wrong event begins both findings. They are then one defect, whichever properties they end in. */
+export const beginAlike = (...pair: [one: Beginning, other: Beginning]): boolean =>
+  new Set(pair.map((finding) => nameRootCause(finding.beganWith ?? findingTag(finding)))).size === 1;
+
+type Beginning = Pick<Finding, "check" | "class" | "beganWith">;
+
 /** The warning that nearly every sound lock gets after a lost reply. Only the report shows it. */
 export const USUAL_WARNING = "liveness: left by a refusal";
 

@@ -30,6 +30,7 @@ export const findingSchema = z.object({
   property: z.string().optional(),
   limit: z.enum(LIMITS).optional(),
   causedBy: z.string().optional(),
+  beganWith: z.string().optional(),
   diagnosis: z
     .object({
       cause: z.string(),

@@ -2,6 +2,25 @@ import { z } from "zod";
 import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
 import { faultTimeSpanSchema } from "./matrix-schema.ts";
 
+/** A command and the reply that its client received, if any. */
+const exchangeSchema = z.object({ command: z.string(), reply: z.string().optional(), place: z.string().optional() });
+
+/** The nearest schedule that passes, and where a defect's schedule first differs from it. */
+const contrastSchema = z.object({
+  /** What was changed, such as `Without the fault`. */
+  change: z.string(),
+  /** One worker's commands at the same position in both runs. One is absent if the worker sent no more in that run. */
+  difference: z
+    .object({
+      worker: z.int(),
+      failing: exchangeSchema.optional(),
+      passing: exchangeSchema.optional(),
+      /** When Redis ran the failing run's command. */
+      atNs: z.number().optional(),
+    })
+    .optional(),
+});
+
 /** A lock defect, with the smallest schedule that reproduces it. */
 export const defectSchema = z.object({
   /** The tag of the defect's root finding, such as `exclusion: broken promise`. */
@@ -16,6 +35,7 @@ export const defectSchema = z.object({
   steps: z.array(z.string()),
   /** Source excerpts for the commands that faults hit or that the evidence lists. Only for a user's own lock. */
   sources: z.array(sourceExcerptSchema).optional(),
+  contrast: contrastSchema.optional(),
   /** The faults' time spans, for the timeline chart. */
   faults: z.array(faultTimeSpanSchema).optional(),
   /** The number of faults in the failing schedule before shrinking. */
@@ -80,5 +100,6 @@ export const exploreResultSchema = z.object({
   realTrials: z.array(z.string()).optional(),
 });
 
+export type Contrast = z.infer<typeof contrastSchema>;
 export type ExploredDefect = z.infer<typeof defectSchema>;
 export type ExploreResult = z.infer<typeof exploreResultSchema>;

@@ -11,7 +11,7 @@ import type { Markup } from "../html/markup.ts";
  *    > 13 | the source at that place
  *    time  actor  step  ← note               the step's place
  *    notes
- *    Trigger, Fix, Replay, Accept
+ *    Trigger, Passes, Fix, Replay, Accept
  * ```
  */
 export interface Defect {
@@ -30,6 +30,8 @@ export interface Defect {
   output?: readonly string[] | undefined;
   /** The faults and conditions that the failure needs, if the steps do not show them. */
   trigger?: string | undefined;
+  /** The nearest run that passes, and where this run first differs from it. */
+  contrast?: string | undefined;
   fix?: string | undefined;
   /** The command that reproduces the defect. */
   replay?: string | undefined;

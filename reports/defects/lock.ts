@@ -13,6 +13,7 @@ import { isUserCode } from "../evidence/source.ts";
 import { formatDuration, formatNumber, plural } from "../format.ts";
 import type { Defect } from "./defect.ts";
 import { describeCause } from "./history.ts";
+import { describeContrast } from "./lock-contrast.ts";
 
 /** A root cause with all its symptoms. `searched` is absent if only a round or a trial showed it. */
 interface LockBug {
@@ -71,7 +72,7 @@ function findBug(bugs: readonly LockBug[], arm: string, tag = ""): LockBug | und
 }
 
 function describeSearched({ cause, consequences }: LockBug, searched: ExploredDefect): Defect {
-  const { steps, faults, sources, inherent, replay, test } = searched;
+  const { steps, faults, sources, inherent, replay, test, contrast } = searched;
   const defect = describeCause(cause, { consequences, faults: clipFaultsToEvidence(faults ?? [], cause.findings[0]) });
   // Omit a faulted command's line if a step already shows it.
   const conditions = steps.map((step) =>
@@ -82,6 +83,7 @@ function describeSearched({ cause, consequences }: LockBug, searched: ExploredDe
   return {
     ...defect,
     place: defect.place ?? sources?.find(({ place }) => isUserCode(place))?.place,
+    ...(contrast && describeContrast(contrast, defect, cause.findings[0].evidence[0]?.atNs ?? 0)),
     sources,
     trigger: [...((faults ?? steps).length === 0 ? ["No fault is needed."] : []), ...conditions].join(" "),
     replay,

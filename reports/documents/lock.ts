@@ -1,4 +1,4 @@
-import { findingTag, USUAL_WARNING } from "../../harness/results/causes.ts";
+import { beginAlike, findingTag, USUAL_WARNING } from "../../harness/results/causes.ts";
 import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportBlock, ReportDocument } from "../document.ts";
@@ -45,17 +45,12 @@ export function buildLockReport(result: LockResult): ReportDocument {
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     warnings: [
-      // Skip warnings about a property that also failed the run, for example in a trial or the search.
+      // Skip a warning about a mistake that also failed the run, for example in a trial or the search.
       ...describeWarnings(
         suspicions.filter(
-          ({ property, ...warning }) =>
+          (warning) =>
             findingTag(warning) !== USUAL_WARNING &&
-            !findings.some(
-              (one) =>
-                !one.inherent &&
-                one.arm === warning.arm &&
-                (property ? one.property === property : one.check === warning.check),
-            ),
+            !findings.some((one) => !one.inherent && one.arm === warning.arm && beginAlike(one, warning)),
         ),
       ),
       ...warnOfFailedCalls(result),

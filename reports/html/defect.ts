@@ -23,7 +23,7 @@ export function renderDefectCards(defects: readonly Defect[], id: string): Marku
 
 /** Everything below a defect's title. */
 export function renderDefectBody(defect: Defect): Markup {
-  const { steps, diagram, notes, output = [], trigger, fix, replay } = defect;
+  const { steps, diagram, notes, output = [], trigger, contrast, fix, replay } = defect;
   const source = findMarkedSource(defect);
   const lanes = drawLanes(steps.slice(0, MAX_STEPS));
   return html`${[
@@ -32,6 +32,7 @@ export function renderDefectBody(defect: Defect): Markup {
     notes.map((note) => html`<p class="why">${renderInlineCode(note)}</p>`),
     output.length > 0 && html`<pre class="scroll pad" tabindex="0">${output.map((line) => html`${line}\n`)}</pre>`,
     trigger && html`<p><strong>Trigger:</strong> ${trigger}</p>`,
+    contrast && html`<p><strong>Passes:</strong> ${contrast}</p>`,
     fix && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(fix)}</p>`,
     replay && html`<p class="again">Replay</p>${copyableCommand(replay)}`,
     renderDetails(defect),

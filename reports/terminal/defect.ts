@@ -34,7 +34,7 @@ const renderCommand = (name: string, text: string | undefined, paint: TerminalSt
   text ? [renderLabel(name, paint) + paint.link(escapeAndTruncate(text, 2000))] : [];
 
 function renderDefect(defect: Defect, paint: TerminalStyles, width: number): string {
-  const { notes, output = [], trigger, fix, replay, accept } = defect;
+  const { notes, output = [], trigger, contrast, fix, replay, accept } = defect;
   const label = (name: string) => renderLabel(name, paint);
   const sentence = (name: string, text: string | undefined) =>
     text ? wrapParagraph(escapeAndTruncate(text, 1500), width, INDENT + " ".repeat(LABEL_WIDTH), label(name)) : [];
@@ -45,6 +45,7 @@ function renderDefect(defect: Defect, paint: TerminalStyles, width: number): str
       notes.map((note) => wrapParagraph(escapeAndTruncate(note, 1500), width, INDENT)),
       output.map((line) => wrapParagraph(escapeAndTruncate(line, 1000), width, INDENT + /^ {0,20}/.exec(line)![0])),
       sentence("Trigger", trigger),
+      sentence("Passes", contrast),
       sentence("Fix", fix),
       renderCommand("Replay", replay, paint),
       renderCommand("Accept", accept, paint),

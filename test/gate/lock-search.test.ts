@@ -41,3 +41,15 @@ test("a check-then-set lock is advised to use NX, even if its value is constant"
   const { stdout } = await startHarness(["explore", ...mendable("no NX, one value"), "--time", "1ms"], folderForTest());
   expect(stdout.replace(/\s+/g, " ")).toMatch(/1\) .* The SET lacks NX\. .*Fix: Take the key in one step.* FAILED/);
 });
+
+test("a defect names the nearest run that passes", async () => {
+  const lock = ["--lock", resolve("test/fixtures/locks/from-applications.mjs"), "--seed", "1", "--time", "1ms"];
+  const { stdout } = await startHarness(
+    ["explore", ...lock, "--call", "renewing(name, ttlMs, work, true)"],
+    folderForTest(),
+  );
+  expect(stdout).toContain("1 defect in");
+  expect(stdout.replace(/\s+/g, " ")).toMatch(
+    /Passes: Without the fault\. Worker \d's EVAL at \S+ then returns 1\. Here it returns READONLY/,
+  );
+});

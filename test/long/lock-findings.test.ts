@@ -43,7 +43,7 @@ test.each([
 });
 
 test.each([
-  ["renewing", /Warning: The lock renews so rarely/],
+  ["renewing", /PASSED/],
   ["twoKeys", /PASSED/],
   ["timesOut", /the lock is not renewed.*PASSED/],
   ["needsRealClock", /the clock stands still.*PASSED.* trials on real processes/],

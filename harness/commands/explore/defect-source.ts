@@ -3,7 +3,7 @@ import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
 import { serializeFault } from "../../lock/explore/faults.ts";
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
-import type { ExploredDefect } from "../../results/explore-schema.ts";
+import type { Contrast, ExploredDefect } from "../../results/explore-schema.ts";
 import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
 
 const readPlace = ({ detail }: Evidence): string | undefined =>
@@ -41,3 +41,10 @@ export const withRelativeSourceLocations = (finding: Finding, cwd: string): Find
     return place === undefined ? event : { ...event, detail: { ...event.detail, place: relative(cwd, place) } };
   }),
 });
+
+export function withRelativePlaces({ change, difference }: Contrast, cwd: string): Contrast {
+  const [failing, passing] = [difference?.failing, difference?.passing].map(
+    (one) => one && { ...one, place: one.place && relative(cwd, one.place) },
+  );
+  return { change, difference: difference && { ...difference, failing, passing } };
+}

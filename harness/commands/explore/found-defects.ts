@@ -14,7 +14,7 @@ import type { AcceptedFinding } from "../../results/known.ts";
 import { defectPlanFileName } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { explainDefect } from "./defect-source.ts";
+import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 
 type LockRun = Run<"explore"> | Run<"lock">;
 
@@ -49,6 +49,7 @@ export function storeDefect(
   return {
     ...defect,
     file,
+    contrast: defect.contrast && withRelativePlaces(defect.contrast, cwd),
     findings: findings.map((finding) => all.indexOf(finding)),
     consequences: consequences.map((finding) => all.indexOf(finding)),
     ...explainDefect({ schedule, findings, faultCalls }, cwd),

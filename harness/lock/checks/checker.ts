@@ -32,6 +32,8 @@ export interface Anomaly {
   /** True for a call that hung only because it kept waiting for a command that Redis had not answered. */
   lacksTimeout?: boolean;
   tag: string;
+  /** The tag of the event that first went wrong, if it is another one. Findings that begin alike are one defect. */
+  beganWith?: string | undefined;
   atNs: number;
   /** The job executions involved. Shared executions link a cause to its consequences. */
   executions: readonly JobExecution[];

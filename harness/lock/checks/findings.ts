@@ -49,6 +49,7 @@ function toFinding(shown: ClassifiedAnomaly, count: number, cases: readonly Clas
     property,
     limit,
     causedBy: reason?.tag,
+    beganWith: shown.beganWith,
     diagnosis: diagnosisOf(shown, cases),
     ...(kind === "violation" && stderrOf(round, shown)),
     evidence: buildFindingTimeline(round, shown),

@@ -251,8 +251,12 @@ function diagnose(
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
     if (isBefore) return provenCause(`${cause} Another holder took the key between the two commands.`, fix);
-    // A sender that never had a key deleted this one on purpose, and has no token to compare.
-    const advice = verb === "replaced" ? `${fix} Take a free key with SET NX.` : ownKey && `${fix} ${OWN_TOKEN_ADVICE}`;
+    // A sender without an earlier key of its own has no token to compare. It took this key on purpose, which is no race.
+    if (!ownKey || ownKey.startNs >= change.atNs)
+      return observation(
+        `The lock read the other holder's key with ${read.detail.command}, and then sent ${command} although that holder was alive and its lease had not ended.`,
+      );
+    const advice = `${fix} ${verb === "replaced" ? "Take a free key with SET NX." : OWN_TOKEN_ADVICE}`;
     return observation(`${cause} The key already belonged to the other holder when it was read.`, advice);
   }
   if (!change.isChecked) {
@@ -326,6 +330,7 @@ function isSecondStep(
 function unguarded({ hold, entry, change, verb }: HeldKeyChange): Anomaly {
   return {
     tag: "ownership: unguarded",
+    beganWith: `ownership: ${verb}`,
     atNs: change.atNs,
     executions: [hold.execution],
     message: () =>

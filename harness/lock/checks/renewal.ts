@@ -40,7 +40,7 @@ export const renewalChecker: LockPropertyChecker = {
       title: "The lock renews so rarely that one failed renewal lets a second worker acquire it",
       why: "The next renewal is not due before the end of the lease.",
       fix: "Renew after a third of the TTL, or retry a failed renewal sooner.",
-      suspicion: true,
+      timed: true,
     },
     "renewal: given up": {
       title: "The lock stopped renewing its key, and aborted a job although nothing had gone wrong",
@@ -250,7 +250,13 @@ function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {
     `A renewal of ${hold.key} by ${workerName(hold.execution)} got an error reply. The key expired ${formatNanoseconds(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
   return anomalyOf(
     hold,
-    { tag, atNs: key.endNs, message, diagnosis: () => observation(why, fix) },
+    {
+      tag,
+      beganWith: "renewal: stopped by an error",
+      atNs: key.endNs,
+      message,
+      diagnosis: () => observation(why, fix),
+    },
     [error, "this renewal fails"],
     [key.end?.event, "no renewal has followed"],
     [hold.endEvent, "the job ends"],
@@ -282,7 +288,13 @@ function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { why, fix } = renewalChecker.classes[tag]!;
   return anomalyOf(
     hold,
-    { tag, atNs: key.endNs, message, diagnosis: () => observation(why, fix) },
+    {
+      tag,
+      beganWith: "renewal: stopped by an error",
+      atNs: key.endNs,
+      message,
+      diagnosis: () => observation(why, fix),
+    },
     [key.end.event, "the key has expired"],
     [hold.endEvent, "the job ends"],
   );

@@ -113,6 +113,8 @@ export class LockRound {
     this.holdsByName = groupBy(this.holds, ({ key }) => key);
     this.entriesByName = groupBy(this.entries, lockNameOf);
     this.commandsByName = groupBy(this.trace.filter(isCommandEvent), ({ key = "" }) => key);
+    for (const entry of this.entries)
+      if (this.isEvictedAfterLease(entry)) entry.end = { how: "expired", event: entry.end?.event };
     for (const hold of this.holds) this.claimEntries(hold);
     this.isFollowed = this.holders.size > 0;
     const { renewal, choosesTtl } = this.capabilities;
@@ -325,6 +327,23 @@ export class LockRound {
     const atNs = this.index.armRound.events.at(-1)!.atNs;
     const gap: TraceEvent = { ...first, atNs, detail: { kind: "gap", node: 1, forNs: atNs - fromNs } };
     return [...this.trace.filter((event) => event.atNs < fromNs), gap];
+  }
+
+  /**
+   * True if another acquire removed an entry that had not been touched for a whole lease. A lock that stores a timestamp instead of
+   * a TTL expires its leases in this way.
+   */
+  private isEvictedAfterLease({ written, changes, end, member, value }: KeyLifetime): boolean {
+    const by = end?.by;
+    if (!by?.isChecked) return false;
+    const last = changes.findLast(({ worker }) => worker === written.worker) ?? written;
+    // A release sends the entry's token, whereas an eviction finds the entry in Redis.
+    const { args, scriptArgs = args } = by.event.detail;
+    const isOwners = scriptArgs.includes(member || value);
+    if (isOwners || by.atNs - last.atNs < this.plan.ttlMs * 1e6) return false;
+    return acquiresDuring(this.index)({ startNs: by.atNs - this.errorNs, endNs: by.atNs }).some(
+      ({ execution, name }) => execution.worker === by.worker && name === written.event.key,
+    );
   }
 
   /**

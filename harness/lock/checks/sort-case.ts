@@ -33,8 +33,8 @@ interface Facts {
   /** A fencing token refused the late write. */
   isFenced: boolean;
   /**
-   * True if a self-renewing lock chose its own TTL and a fault interrupted it. Faults are sized for the requested TTL, so they may
-   * outlast that lease through no defect of the lock.
+   * True if a self-renewing lock chose its own TTL and a scenario's fault interrupted it. Such a fault is sized for the requested
+   * TTL, so it may outlast that lease through no defect of the lock. In the measured rounds, the lock's TTL must cover the faults.
    */
   outlastsOwnTtl(): boolean;
 }
@@ -68,6 +68,21 @@ export function classifyAnomaly(
 const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
   chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
 
+/**
+ * Whether an earlier loss of keys, or a step of the server's clock, can explain an anomaly. A correct lock neither crashes nor hangs
+ * when its keys are lost. A clock step can prolong a lease, so it does excuse a lack of progress.
+ */
+function mayFollowLostWrites(
+  { tag, atNs }: Anomaly,
+  { index }: LockRound,
+  { property, classes }: LockPropertyChecker,
+): boolean {
+  const { despiteLostWrites, suspicion } = classes[tag]!;
+  if (property === "no crash" || despiteLostWrites) return false;
+  const needsClockStep = property === "progress" && !suspicion;
+  return listDataLossOrClockFaults(index, 0, atNs).some(({ name }) => !needsClockStep || name === "server clock step");
+}
+
 function gatherFacts(
   found: Anomaly,
   round: LockRound,
@@ -76,8 +91,7 @@ function gatherFacts(
 ): Facts {
   const { index, plan } = round;
   const text = checker.classes[found.tag]!;
-  const isAfterLoss = checker.property !== "no crash" && listDataLossOrClockFaults(index, 0, found.atNs).length > 0;
-  const limit = found.limit ?? (isAfterLoss && !text.despiteLostWrites ? "lost writes" : undefined);
+  const limit = found.limit ?? (mayFollowLostWrites(found, round, checker) ? "lost writes" : undefined);
   return {
     limit,
     isExcused: Boolean(limit && plan.excusesLimits),
@@ -85,6 +99,10 @@ function gatherFacts(
     isKnownDefect: found.tag === defect,
     isPremise: scenario?.premises?.some((premise) => findingTag(premise) === found.tag) === true,
     isFenced: Boolean(text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced),
-    outlastsOwnTtl: () => hasOwnTtl(round) && round.renewal === "auto" && faultWindows(index).some(isInterruptingFault),
+    outlastsOwnTtl: () =>
+      scenario !== undefined &&
+      hasOwnTtl(round) &&
+      round.renewal === "auto" &&
+      faultWindows(index).some(isInterruptingFault),
   };
 }

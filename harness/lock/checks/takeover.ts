@@ -4,6 +4,7 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { type CommandEvent, isCommandEvent, listNonKeyArguments } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
+import { GRANT_WITHOUT_KEY } from "../../results/causes.ts";
 import { hostNameOf } from "../host-name.ts";
 import {
   type AnnotatedEvent,
@@ -20,7 +21,7 @@ import { type LockRound, lockNameOf } from "./round.ts";
 import { findExpiredSiblingKey } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
-export interface OverlapExplanation extends Pick<Anomaly, "tag" | "limit" | "diagnosis"> {
+export interface OverlapExplanation extends Pick<Anomaly, "tag" | "beganWith" | "limit" | "diagnosis"> {
   /** The cause, as a clause that completes the finding's message. */
   reason: string;
   notes: readonly AnnotatedEvent[];
@@ -53,7 +54,7 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
   const notes: AnnotatedEvent[] = [[given, `this gives the key to ${workerName(later.execution)}`]];
   const plain = { tag: "exclusion: broken promise", notes };
   const race = overwrittenKey(round, overlap);
-  if (race) return { ...plain, ...race };
+  if (race) return { ...plain, beganWith: "ownership: replaced", ...race };
   const clock = trustedClock(round, overlap, gone);
   if (clock) return { ...clock, notes: [...clock.notes, ...notes] };
   if (!gone)
@@ -78,7 +79,11 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
   }
   if (how !== "deleted" || by.worker !== hold.execution.worker) {
     const sender = by.worker === undefined ? "" : ` from worker ${by.worker}`;
-    return { ...plain, reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key` };
+    return {
+      ...plain,
+      beganWith: `ownership: ${how}`,
+      reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key`,
+    };
   }
   const hasUnreleasedKey = (other: LockHold) =>
     other.execution.worker === hold.execution.worker &&
@@ -176,9 +181,16 @@ function separateKeys(
 }
 
 /** Describes an overlap in a round whose command trace is empty, as it is for a lock that does nothing or locks only in memory. */
-function withoutCommands({ plan, trace, capabilities }: LockRound): Pick<Anomaly, "diagnosis"> | undefined {
+function withoutCommands({
+  plan,
+  trace,
+  capabilities,
+}: LockRound): Pick<Anomaly, "beganWith" | "diagnosis"> | undefined {
   if (!(plan.trace || plan.proxied) || !capabilities.usesRedis || trace.some(isCommandEvent)) return undefined;
-  return { diagnosis: () => observation("Holdfast recorded no Redis command from the lock.", TAKE_A_KEY_ADVICE) };
+  return {
+    beganWith: GRANT_WITHOUT_KEY,
+    diagnosis: () => observation("Holdfast recorded no Redis command from the lock.", TAKE_A_KEY_ADVICE),
+  };
 }
 
 /** Explains an overlap by a shared owner token: an acquire reused the Redis entry of another job in its process. */

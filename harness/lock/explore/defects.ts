@@ -1,6 +1,7 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
 import { findingTag, groupByCause } from "../../results/causes.ts";
+import type { Contrast } from "../../results/explore-schema.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { schedulesForWarning } from "./aimed-at-warnings.ts";
@@ -11,9 +12,9 @@ import { followUpSchedules } from "./random-schedules.ts";
 import {
   type FindingGroup,
   hasProvenCause,
-  hasSameFix,
   hasSameHarm,
   isCausedByExpiredLease,
+  isCoveredByDefect,
   isSymptomOfSameBug,
   mayBeSymptomOfOtherBug,
 } from "./same-mistake.ts";
@@ -36,6 +37,8 @@ export interface Defect extends FindingExample {
   faults: FaultTimeSpan[];
   /** The lock call that each fault hit. */
   faultCalls?: readonly (FaultedCallSite | undefined)[] | undefined;
+  /** The nearest schedule that passes. */
+  contrast?: Contrast | undefined;
   /** How many faults `schedule` had before it was shrunk. */
   faultsBefore: number;
   /** The number of the first schedule that showed the defect. */
@@ -91,13 +94,13 @@ const MAX_CANDIDATES = 20;
 const SHRINK_LIMIT_MS = 8_000;
 
 /** The findings with one root cause in one schedule, with their severity. */
-interface Cause extends FindingGroup, Pick<Defect, "faults" | "faultCalls"> {
+interface Cause extends FindingGroup, Pick<Defect, "faults" | "faultCalls" | "contrast"> {
   kind: "violation" | "limit" | "warning";
 }
 
 type Found = Cause & Pick<Defect, "foundAfter" | "foundAfterMs">;
 
-function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }: ScheduleOutcome): Cause[] {
+function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls, contrast }: ScheduleOutcome): Cause[] {
   return [findings, warnings].flatMap((all) =>
     groupByCause(all, findingClassOf).map((cause) => ({
       kind: all === warnings ? "warning" : cause.inherent ? "limit" : "violation",
@@ -105,7 +108,7 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }
       findings: all.filter((finding: Finding) => cause.findings.includes(finding)),
       schedule,
       faults,
-      ...(faultCalls && { faultCalls }),
+      ...(faultCalls && { faultCalls, contrast }),
     })),
   );
 }
@@ -219,7 +222,8 @@ export class DefectCollector {
       return;
     }
     // Use the findings from the rerun in a fresh process, because only that run records source lines and verifies causes.
-    if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
+    const { findings, faultCalls, contrast } = confirmed;
+    if (faultCalls) Object.assign(defect, { findings, faultCalls, contrast });
     const isShown = (one: Finding) => defect.findings.some((other) => findingTag(other) === findingTag(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
     this.reported.set(name, inherent ? shrunk : withConsequences(shrunk, seen));
@@ -299,13 +303,11 @@ export class DefectCollector {
     }
   }
 
-  /** Returns a small example of each warning, except those superseded by a defect with the same check or fix. */
+  /** Returns a small example of each warning, except those that a defect already covers. */
   async suspicions(): Promise<FindingExample[]> {
-    const checks = this.all.flatMap(({ inherent, findings }) => (inherent ? [] : findings.map(({ check }) => check)));
     const examples: FindingExample[] = [];
     for (const seen of this.warnings.values()) {
-      if (seen.findings.some(({ check }) => checks.includes(check))) continue;
-      if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
+      if (this.all.some((defect) => !defect.inherent && isCoveredByDefect(seen, defect))) continue;
       const small =
         this.options.keepsSchedules || this.options.isBrief ? seen : await this.shrinkInTime(seen, this.finderOf(seen));
       // If a free lock was refused, rerun the schedule to find out whether leftover state caused the refusal, and for how long.

@@ -6,6 +6,7 @@ import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import { isScript } from "../../redis/commands.ts";
 import { RequestParser } from "../../redis/resp.ts";
+import type { ComparedStep } from "../../search/contrast.ts";
 import { findHandle } from "../../simulation/net/sockets.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { CallSiteTracker, trackRequestCallSite } from "../../traffic/places/calls.ts";
@@ -28,6 +29,18 @@ interface SentCommand {
   reply?: string;
   repliedAtNs?: number;
 }
+
+/** A command of the lock, with the reply that its client received. */
+export interface LockCommand extends ComparedStep {
+  worker: number;
+  reply: string | undefined;
+  place: string | undefined;
+}
+
+const HANDSHAKE = /^(HELLO|AUTH|SELECT|CLIENT|INFO|PING|QUIT)$/;
+
+/** Keeps of a reply what two runs can share: tokens, times and TTLs differ even if nothing goes wrong. */
+const generalizeReply = (reply = "none"): string => reply.replace(/[\w-]*\d[\w-]{2,}/g, "*");
 
 /** Pairs the replies on one connection with its commands. */
 class Connection {
@@ -102,6 +115,21 @@ export class LockCallSiteRecorder {
       const [reply, different] = new Set(underWay.map((one) => one.reply));
       if (detail.client !== "lua" && reply && !different) Object.assign(detail, { reply });
     }
+  }
+
+  /** Lists the commands that the workers sent, in order. */
+  listCommands(): LockCommand[] {
+    return this.sent
+      .filter(({ name }) => !HANDSHAKE.test(name))
+      .map((one) => ({
+        actor: String(one.worker),
+        action: one.name === "EVALSHA" ? "EVAL" : one.name,
+        outcome: generalizeReply(one.reply),
+        at: one.atNs,
+        worker: one.worker,
+        reply: one.reply,
+        place: findPlace(one),
+      }));
   }
 
   private describeHits({ hits = [], params }: Partial<FaultDetail>): void {

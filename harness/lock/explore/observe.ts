@@ -8,6 +8,7 @@ import { indexRoundEvents, type JobExecution } from "../../history/round-index.t
 import { type CommandEvent, isCommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { findingTag } from "../../results/causes.ts";
+import type { Contrast } from "../../results/explore-schema.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
 import { acquiresDuring } from "../checks/trace.ts";
@@ -25,6 +26,8 @@ import { LONG_JOB_SCHEDULE } from "./schedule.ts";
 
 export interface ScheduleOutcome extends Omit<ExecutedSchedule, "round" | "leftovers"> {
   aftereffects?: LingeringLockState[];
+  /** The nearest schedule that passes. Only a run that explains its findings looks for it. */
+  contrast?: Contrast | undefined;
   /** The sequence of lock calls and their outcomes, as a coverage key. Undefined if no worker acquired the lock. */
   order: string | undefined;
   /** The names of the commands that the lock sent. */

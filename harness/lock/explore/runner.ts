@@ -1,4 +1,5 @@
 import { withCpuMs } from "../../search/pool.ts";
+import { contrastWithPassingRun } from "./contrast.ts";
 import { measureLockCallCosts } from "./costs.ts";
 import { diagnoseByRerunning } from "./cures.ts";
 import { LockCallSiteRecorder } from "./lock-calls.ts";
@@ -46,15 +47,16 @@ export class ScheduleRunner {
 
   /**
    * Runs one schedule, and measures its CPU time.
-   * @param explains true to record each command's source line, and to test causes by rerunning the schedule. Both are slow
+   * @param explains true to record each command's source line, and to rerun the schedule with changes. Both are slow
    */
   run(schedule: Schedule, explains = false): Promise<ScheduleRun> {
     return withCpuMs(async () => {
       const { play } = this.loaded!;
-      const played = await play(schedule, explains ? { calls: new LockCallSiteRecorder() } : {});
-      return {
-        outcome: played && summarizeScheduleRun(explains ? await diagnoseByRerunning(schedule, played, play) : played),
-      };
+      const calls = explains ? new LockCallSiteRecorder() : undefined;
+      const played = await play(schedule, calls ? { calls } : {});
+      if (!played || !calls) return { outcome: played && summarizeScheduleRun(played) };
+      const outcome = summarizeScheduleRun(await diagnoseByRerunning(schedule, played, play));
+      return { outcome: { ...outcome, contrast: await contrastWithPassingRun({ schedule, played, calls }, play) } };
     });
   }
 }

@@ -1,5 +1,11 @@
 import type { Finding } from "../../contracts/check.ts";
-import { findingTag, isProvenCause, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
+import {
+  beginAlike,
+  findingTag,
+  isProvenCause,
+  KEYLESS_GRANT_TAGS,
+  OVERLAP_SYMPTOM_TAGS,
+} from "../../results/causes.ts";
 import { CLIENT_DEFECT_TAG } from "../checks/client-defect.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
@@ -20,12 +26,19 @@ export function isSymptomOfSameBug(seen: FindingGroup, known: FindingGroup): boo
   // A client library's defect is not the lock's, even if it does the same harm.
   if (seen.tag === CLIENT_DEFECT_TAG) return false;
   return (
+    beginAlike(rootOf(seen), rootOf(known)) ||
     isConsequence(seen, known) ||
     hasSameFix(seen, known) ||
     (waitsForServers(known) && waitsForServers(seen)) ||
     MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known))
   );
 }
+
+/** True if a warning says nothing that the defect does not. A warning about another mistake stays, even if it has the same check. */
+export const isCoveredByDefect = (warning: FindingGroup, defect: FindingGroup): boolean =>
+  defect.findings.some((finding) => beginAlike(rootOf(warning), finding)) ||
+  hasFinding(defect, ...reasonsOf(warning)) ||
+  hasSameFix(warning, defect);
 
 /** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
 export const isCausedByExpiredLease = (seen: FindingGroup): boolean =>
@@ -36,7 +49,7 @@ export const mayBeSymptomOfOtherBug = (seen: FindingGroup): boolean =>
   reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
 
 /** True if both findings have a proven cause, and the same fix. */
-export function hasSameFix(seen: FindingGroup, known: FindingGroup): boolean {
+function hasSameFix(seen: FindingGroup, known: FindingGroup): boolean {
   const [one, other] = [seen, known].map((each) => rootOf(each).diagnosis);
   return isProvenCause(one) && isProvenCause(other) && one?.fix !== undefined && one.fix === other?.fix;
 }
@@ -94,14 +107,6 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
       // instead, unless the crash quotes the job's error.
       (hasRoot(seen, "hygiene: unplanned exit") &&
         (!hasErrors(seen) || rootOf(seen).message.includes("the job was not done"))),
-  },
-  {
-    tags: ["ownership: replaced"],
-    // The ownership check ignores a key that is overwritten after a slow acquire, because its holder could not rely on that lease.
-    explains: (seen) =>
-      hasRoot(seen, "exclusion: broken promise") &&
-      !rootOf(seen).diagnosis &&
-      rootOf(seen).evidence.some(({ note }) => note?.includes("'s key is replaced")),
   },
   {
     tags: ["renewal: ran out"],

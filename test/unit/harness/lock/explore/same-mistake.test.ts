@@ -1,7 +1,11 @@
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { type FindingGroup, isSymptomOfSameBug } from "../../../../../harness/lock/explore/same-mistake.ts";
+import {
+  type FindingGroup,
+  isCoveredByDefect,
+  isSymptomOfSameBug,
+} from "../../../../../harness/lock/explore/same-mistake.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { command, keyspace } from "../../lock/checks/hand-written.ts";
 
@@ -47,11 +51,27 @@ test("once the search has found that a worker's jobs share one token, it blames 
   expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
-test("a known overwrite explains two holders only if a key was overwritten", () => {
-  const known = seen(["ownership: replaced", TWO_HOLDERS], ["delay-request"]);
-  const overlap = (note) => seen([TWO_HOLDERS], ["redis-pause"], {}, [{ ...command(5, "SET k1 t2 XX"), note }]);
-  expect(isSymptomOfSameBug(overlap("worker 1's key is replaced"), known)).toBe(true);
-  expect(isSymptomOfSameBug(overlap("worker 1's key is expired"), known)).toBe(false);
+const beginningWith = (beganWith: string | undefined, group: FindingGroup): FindingGroup => ({
+  ...group,
+  findings: group.findings.map((finding) => ({ ...finding, beganWith })),
+});
+
+test.each([
+  ["ownership: replaced", "ownership: replaced", true],
+  ["ownership: deleted", "ownership: deleted", true],
+  ["validity: no key", "validity: another's key", true],
+  ["ownership: deleted", "ownership: replaced", false],
+  [undefined, "ownership: replaced", false],
+])("two holders after %s belong to the defect %s: %s", (beganWith, tag, isSame) => {
+  const overlap = beginningWith(beganWith, seen([TWO_HOLDERS], ["redis-pause"]));
+  expect(isSymptomOfSameBug(overlap, seen([tag], ["delay-request"]))).toBe(isSame);
+});
+
+test("a defect hides only the warnings about its own mistake", () => {
+  const unguarded = (verb: string) => beginningWith(`ownership: ${verb}`, seen(["ownership: unguarded"], []));
+  expect(isCoveredByDefect(unguarded("deleted"), seen(["ownership: deleted"], []))).toBe(true);
+  expect(isCoveredByDefect(unguarded("extended"), seen(["ownership: deleted"], []))).toBe(false);
+  expect(isCoveredByDefect(seen(["renewal: growing lease"], []), seen(["renewal: ran out"], []))).toBe(false);
 });
 
 test("once the search has found an early release, it blames that bug for a deleted key or a job's unhandled error, but not for an expired key or a Redis error", () => {

@@ -32,6 +32,7 @@ describe("finding classes", () => {
         "validity: dead grant",
         "renewal: ran out",
         "renewal: stopped by an error",
+        "renewal: no time to retry",
         "renewal: given up",
         "orphan lock: kept alive",
         "liveness: left by a release",

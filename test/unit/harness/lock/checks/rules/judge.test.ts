@@ -60,9 +60,10 @@ describe("Redis losing writes", () => {
     [["worker-clock", "worker:3"], "broken promise"],
   );
   rule(
-    "after Redis loses writes, a hanging call is tolerated, but a crash or an unhandled NOSCRIPT error is not",
+    "lost keys excuse no hang, crash or NOSCRIPT error",
     (events) => about(/progress|no crash/).said([flush(50), events], excusing),
-    [attempt(1, [100]), "lost writes: acquire"],
+    [attempt(1, [100]), "acquire"],
+    [[attempt(1, [100]), during("redis-clock", "node:1", 20, 50)], "lost writes: acquire"],
     [[sample(100, 1, { unhandled: "boom" })], "unhandled error"],
     [answered(attempt(1, [500, 510], { outcome: "failed" }), "acquire", { error: "NOSCRIPT" }), "forgotten script"],
   );
@@ -123,9 +124,12 @@ describe("failures that no lock can prevent", () => {
 
   const stop = during("worker-stop", "worker:1", 300, 1_400);
   const own = { lease: "own", renewal: "auto" };
+  const scenario = { reach: [] };
+  test("in the measured rounds, a lock's own TTL must cover a pause", () =>
+    expect(exclusion([overdue, stop], { lock: own })).toBe("expired hold"));
   rule(
-    "a self-renewing lock that chooses its own TTL may lose its lease while a fault interrupts it",
-    ([lock, faults]) => exclusion([overdue, faults], { lock }),
+    "a self-renewing lock that chooses its own TTL may lose its lease while a scenario's fault interrupts it",
+    ([lock, faults]) => exclusion([overdue, faults], { lock, scenario }),
     [[own, [stop, during("latency", "node:1", 5, 6)]], "outlived lease: expired hold"],
     [[{ renewal: "auto" }, stop], "expired hold"],
     [[{ ...own, keepsTtl: true }, stop], "expired hold"],
@@ -134,18 +138,17 @@ describe("failures that no lock can prevent", () => {
   );
   rule(
     "a lock that chooses its own TTL may lose its lease only if a fault interrupted it, even if acquire returned an expired lease",
-    (name) => exclusion([lateGrant, hold(2, 1_150, 1_400), during(name, "worker:3", 5, 6)], { lock: own }),
+    (name) => exclusion([lateGrant, hold(2, 1_150, 1_400), during(name, "worker:3", 5, 6)], { lock: own, scenario }),
     ["worker-stop", "outlived lease: expired hold"],
     ["worker-slow", "expired hold"],
   );
   rule(
     "two holders after Redis loses writes are not tolerated merely because the lock chooses its own TTL",
-    (events) => exclusion([events, stop, flush(50)], { lock: own }),
+    (events) => exclusion([events, stop, flush(50)], { lock: own, scenario }),
     [[hold(2, 100, 250), hold(3, 200, 250)], "broken promise"],
     [overdue, "outlived lease: expired hold"],
   );
 
-  const scenario = { reach: [] };
   rule(
     "a failure scenario tolerates a holder with an expired lease if fencing tokens protect its writes",
     ([events, setting]) => exclusion(events, setting),

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { analyzeLockRound } from "../../../../../../harness/lock/checks/round.ts";
 import { attempt, during, hold, script, sent, worker } from "../hand-written.ts";
-import { about, has, row, rule } from "./rule.ts";
+import { about, has, row, rule, runWith } from "./rule.ts";
 
 const { said, cause, story, found } = about(/^ownership:/);
 const UNGUARDED = "warning: unguarded";
@@ -140,7 +141,11 @@ describe("the cause of an ownership violation", () => {
     "an ownership violation is diagnosed as a non-atomic check if the sender read the key just before the new holder's acquire or its own write",
     (more) => cause([victim(), more, del()]),
     [get(1_999), `proven: ${TWO_STEPS} Another holder took the key between the two commands.`],
-    [get(2_000), has(`observed: ${TWO_STEPS} The key already belonged`)],
+    [get(2_000), has("observed: The lock read the other holder's key with GET, and then sent DEL although")],
+    [
+      [hold(1, 100, 0, { job: "j1", keeps: true, release: [2_500, 2_510] }), get(2_400)],
+      has(`observed: ${TWO_STEPS} The key already belonged`),
+    ],
     [[get(1_999), get(2_100)], has("Another holder took the key")],
     [get(1_999, {}, 3), BLIND],
     [get(1_999, { node: 2 }), BLIND],
@@ -275,3 +280,23 @@ rule(
   [2_500, 2],
   [3_000, has("left out")],
 );
+
+describe("a lease that is stored as a timestamp", () => {
+  const endOf = ([atMs, argument]) => {
+    const events = [
+      attempt(1, [100, 110], { job: "j1" }),
+      script(1, 105, "token-one", "HSET k1 token-one 105"),
+      attempt(2, [atMs - 5, atMs + 5], { job: "j2" }),
+      script(2, atMs, argument, "HGETALL k1", "HDEL k1 token-one"),
+    ];
+    const { armRounds, plan } = runWith(events);
+    return analyzeLockRound(armRounds[0], plan).entries[0].end.how;
+  };
+  rule(
+    "expires if another acquire removes it after a whole TTL",
+    endOf,
+    [[1_110, "token-two"], "expired"],
+    [[1_100, "token-two"], "deleted"],
+    [[1_110, "token-one"], "deleted"],
+  );
+});
