@@ -71,13 +71,14 @@ module.exports = {
     {
       name: "shared-parts-know-no-subject",
       severity: "error",
-      from: { path: "^harness/", pathNot: `^harness/(cli|api|commands|${SUBJECTS})/` },
+      from: { path: "^harness/", pathNot: `^harness/(cli|api|commands|results/migrate|${SUBJECTS})/` },
       to: { path: `^harness/(${SUBJECTS})/` },
     },
     {
       name: "core-and-results-know-no-engine",
       severity: "error",
-      from: { path: "^harness/(core|statistics|results|verdict)/" },
+      // The migration of stored histories must know the events and faults that they hold.
+      from: { path: "^harness/(core|statistics|results|verdict)/", pathNot: "^harness/results/migrate/" },
       to: { path: "^harness/(simulation|service|search|traffic|faults|redis|postgres)/" },
     },
     {

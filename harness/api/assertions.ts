@@ -13,7 +13,7 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
-import { addMissingPropertyResults } from "../results/older-table.ts";
+import { migrateResult } from "../results/migrate/result.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../verdict/verdict.ts";
@@ -49,7 +49,7 @@ const renderForTest = (defects: readonly Defect[]): string =>
 export function judgeHold(result: HoldResult, name?: string): AssertionOutcome {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
-  const judged = addMissingPropertyResults(member || result);
+  const judged = migrateResult(member || result);
   return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, judged.statusReason);
 }
 

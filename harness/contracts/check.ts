@@ -23,7 +23,7 @@ export interface Finding {
   /** True: no lock can prevent it. It is shown, but does not fail the run. */
   inherent?: boolean | undefined;
   evidence: readonly Evidence[];
-  /** The judge adds this field and the following ones. Results of older versions have none of them. */
+  /** The judge adds this field and the following ones. A stored finding may have none of them. */
   kind?: "violation" | "warning" | "limit" | undefined;
   /** The property that it belongs to: `mutual exclusion`. */
   property?: string | undefined;

@@ -159,7 +159,7 @@ export interface Sides {
 }
 
 /**
- * Reads `sides` from the parameters `a` and `b`, for a fault of a stored plan or of the proxy's API. An older plan has no
+ * Reads `sides` from the parameters `a` and `b`, for a fault of a stored plan or of the proxy's API. A stored plan may have no
  * `sides`, and a user who edits a plan changes `a` or `b`.
  */
 export function withSides<Fault extends Pick<PlannedFault, "parameters" | "sides">>(fault: Fault): Fault {

@@ -74,7 +74,7 @@ export interface FaultDetail {
   hits?: readonly { source: string; atNs: number }[] | undefined;
   /** True: the nodes are those of a Redis Cluster. */
   inCluster?: boolean;
-  /** What the fault does to the servers, workers and clocks that a lock relies on. It is added when a history of an older version is read. */
+  /** What the fault does to the servers, workers and clocks that a lock relies on. */
   effects: FaultEffects;
 }
 
@@ -192,7 +192,7 @@ export type TraceDetail =
       node: number;
       db?: number;
       /**
-       * The time of the reading, by the server's clock. The event is then at the right place in the order of the commands. Older histories do
+       * The time of the reading, by the server's clock. The event is then at the right place in the order of the commands. A stored history may
        * not have this time. There, the event may come before commands that the server executed earlier.
        */
       serverMs?: number;
@@ -203,7 +203,7 @@ export type TraceDetail =
   | {
       /**
        * From now on, all commands on the keys of the lock are recorded. The key in Redis is `before`, then the key of the
-       * lock, then `after`. Older histories do not have this event. It is also missing if the lock declares no keys.
+       * lock, then `after`. It may be missing, for example if the lock declares no keys.
        */
       kind: "watching";
       node: number;
@@ -291,6 +291,6 @@ export interface HistoryHeader {
   startedAt: string;
   /** CLOCK_MONOTONIC at the start, ns, as a decimal string. */
   startedAtMonotonicNs: string;
-  /** How many events follow. Absent in histories of older versions. */
+  /** How many events follow, if that is known. */
   events?: number | undefined;
 }

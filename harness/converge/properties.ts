@@ -149,7 +149,7 @@ export const offeredProperties = (world: World): string[] => [
   ...(world.adapter.oracles ?? []).map(({ name }) => name),
 ];
 
-/** The fallback for results from Holdfast 0.1, which did not record which properties apply to their CRDT. */
+/** The properties of a CRDT whose result does not say which apply. */
 const DEFAULT_PROPERTY_NAMES = PROPERTIES.filter(
   ({ isOffered }) => isOffered === undefined || isOffered === isAdapter,
 ).map(({ name }) => name);
@@ -246,8 +246,8 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
 }
 
 function findSupport({ evidence, events }: ConvergeCrdt, property: string, schedules: number): PropertyEvidence {
-  // Results from earlier releases have no evidence counters, so fall back to their event count.
-  if (evidence === undefined) return { claim: "replicas: earlier release", evidence: { schedules, events } };
+  // A merged shard may have no evidence counters, so fall back to its event count.
+  if (evidence === undefined) return { claim: "replicas: any step", evidence: { schedules, events } };
   const claim = PROPERTIES.find(({ name }) => name === property)?.claim ?? "replicas: right values";
   const needed = Object.entries(evidence).filter(([unit]) => unit in REQUIRED_EVIDENCE[claim]);
   return { claim, evidence: { schedules, ...Object.fromEntries(needed) } };

@@ -416,7 +416,7 @@ export class KeyspaceReplayer {
   /** Corrects the replayed state with a value polled from Redis, which takes precedence. */
   private correct(event: TraceEvent, reading: Extract<TraceDetail, { kind: "state" }>): void {
     const { serverMs, value, pttlMs } = reading;
-    // Ignore polls from older histories: they have no server timestamp, so they cannot be ordered against commands.
+    // Ignore polls without a server timestamp, because they cannot be ordered against commands.
     if (serverMs === undefined) return;
     const key = this.keyOf(reading);
     if (value === null) {

@@ -19,7 +19,7 @@ import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
 
 /** The folder of the nearest package.json, where `npm run` would run a command. */
-export function findProject(file: string): string {
+function findProject(file: string): string {
   for (let folder = dirname(file); folder !== dirname(folder); folder = dirname(folder))
     if (existsSync(join(folder, "package.json"))) return folder;
   return dirname(file);

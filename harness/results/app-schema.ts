@@ -165,7 +165,7 @@ export const appResultSchema = z.object({
   roles: z.array(z.object({ name: z.string(), program: z.array(z.string()), processes: z.int() })).optional(),
   /** The rerun command with all default faults enabled. Absent if the user specified the faults. */
   replayAll: z.string().optional(),
-  /** One row per fault trial. Absent in older results, whose findings also lack `property`, `trial`, `fault` and `replay`. */
+  /** One row per fault trial. If it is absent, the findings also lack `property`, `trial`, `fault` and `replay`. */
   trials: z.array(trialRowSchema).optional(),
   /**
    * The violations, most severe first: one per property, violation kind and trial. Each one's `replay` command reruns
@@ -241,7 +241,7 @@ export const appResultSchema = z.object({
   /** How often another worker got a lock because its holder had lost it. */
   takeOvers: z.int(),
   faults: z.array(faultRecordSchema),
-  /** The program's behavior and recovery time for each fault. Results from 0.1 lack this field and `output`. */
+  /** The program's behavior and recovery time for each fault. */
   outcomes: z.array(faultOutcomeSchema).optional(),
   /** The files with the output of the workers and commands, relative to the folder of the run. */
   output: z.array(z.string()).optional(),

@@ -69,7 +69,7 @@ const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exc
 /** The findings that can supply a cause's title, most descriptive first. */
 const titleOrder = [...WITH_REASON, ...OVERLAP_SYMPTOM_TAGS, "exclusion"];
 
-/** Returns what is known about a class of findings. Undefined: only an older version has this class. */
+/** Returns what is known about a class of findings. Undefined for an unknown class. */
 type ClassOf = (finding: ShownFinding) => (Omit<FindingClass, "fix"> & { fix?: string }) | undefined;
 
 /** Groups findings by their cause. Causes that fail the run come first. Otherwise the order of the findings stays. */
@@ -90,7 +90,7 @@ const isSameKeylessGrant = (one: ShownFinding, other: ShownFinding): boolean =>
   [one, other].every((finding) => KEYLESS_GRANT_TAGS.includes(findingTag(finding)));
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
-  // Findings record their cause in `causedBy`. Older results lack it, so the finding's class supplies the possible causes.
+  // A judged finding has a `kind`, and records its cause in `causedBy`. Otherwise the finding's class supplies the possible causes.
   const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
   // Group only findings of the same lock, and never mix a failure that no lock can prevent with a real defect.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;

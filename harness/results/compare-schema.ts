@@ -76,7 +76,7 @@ const comparedMetricSchema = z.object({
    * Redis round-trip time. `factor`: that time is missing, so only a slowdown too large for any machine difference fails.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
-  /** The comparison rule for a lock metric that is judged over the whole run instead of per round. Absent before 0.7. */
+  /** The comparison rule for a lock metric that is judged over the whole run instead of per round. */
   rule: z.enum(["exact", "count", "timing"]).optional(),
   /** Each run's reference measurement, in the metric's unit: a plain Redis round trip, or the throughput without the lock. */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
@@ -177,10 +177,10 @@ export const compareResultSchema = z.object({
   confirmed: z.boolean().nullable(),
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
-  /** The defects that only the head run has, as its own report shows them. Absent before 0.9. */
+  /** The defects that only the head run has, as its own report shows them. */
   defects: z.array(newDefectSchema).optional(),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
-  /** Each lock's headline figures in base and head. Present only when comparing lock runs, since 0.5. */
+  /** Each lock's headline figures in base and head. Present only when comparing lock runs. */
   locks: z.array(comparedLockSchema).optional(),
   /** The `--sweep` measurements of base and head, for the comparison's charts. */
   sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),

@@ -86,9 +86,6 @@ const harmedValueSchema = z.object({
 });
 export type HarmedValue = z.infer<typeof harmedValueSchema>;
 
-/** The fates that the older field `undelivered` can express, by its `stuckAt`. */
-export const FATE_BY_HOP = { writer: "upload lost", server: "not forwarded", reader: "ignored" } as const;
-
 const convergeFailureSchema = z.object({
   oracle: z.string(),
   /** The incorrect field or the exception, which distinguishes failures of the same oracle. */
@@ -126,7 +123,7 @@ const convergeFailureSchema = z.object({
   actual: z.string(),
   /** For an application: the first few fields in which the wrong view (`after`) differs from the expected one (`before`). */
   differences: z.array(viewChangeSchema).optional(),
-  /** A written value that one client shows and another lacks, their region numbers, and the last hop that the value reached. */
+  /** Only read, by the migration, which turns it into `harm`. */
   undelivered: z
     .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
     .optional(),
@@ -202,8 +199,7 @@ export const convergeCrdtSchema = z.object({
   /** True if the application's server may lose a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
   /**
-   * Counts of what the schedules exercised. A property is reported as passed only if these show that it was tested. Absent before
-   * version 4 of the schedule generator.
+   * Counts of what the schedules exercised. A property is reported as passed only if these show that it was tested.
    */
   evidence: z.record(z.string(), z.union([z.int(), z.boolean(), z.record(z.string(), z.boolean())])).optional(),
   /** The largest sizes in any schedule: operations, and keys in one field or rows in one view. */
@@ -284,19 +280,6 @@ export type ToleratedDataLoss = z.infer<typeof convergeLimitSchema>;
 export type ConvergenceTimes = z.infer<typeof agreementSchema>;
 export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
-
-/**
- * Migrates an old `harness converge` result that lacks the schedule generator's version. Only version 2 had the NOT-REPEATABLE
- * check. Older rerun commands get `--generator 1`, because the same seed now produces different schedules.
- */
-export function addMissingGeneratorVersion(result: ConvergeResult): ConvergeResult {
-  if (result.generator !== undefined) return result;
-  if (result.oracles.includes("NOT-REPEATABLE")) return { ...result, generator: 2 };
-  const named = <Part extends { replay: string }>(part: Part): Part =>
-    part.replay.includes("harness converge ") ? { ...part, replay: `${part.replay} --generator 1` } : part;
-  const crdts = result.crdts.map((crdt) => ({ ...crdt, failures: crdt.failures.map(named) }));
-  return { ...named(result), generator: 1, crdts };
-}
 
 /** The cause of a failure, as far as it is known: its oracle, together with the wrong field or the exception. */
 export const failureCauseKey = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>

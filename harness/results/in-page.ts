@@ -15,7 +15,7 @@ export function embedResultInHtml(result: Result): string {
 
 export const isHtmlDocument = (text: string): boolean => /^\s*<(!doctype|html|!--)/i.test(text);
 
-/** The results in a page, in the order of its reports. A page from before 0.4 has none. @throws UsageError if one is damaged */
+/** The results in a page, in the order of its reports. A page may have none. @throws UsageError if one is damaged */
 export function readEmbeddedResults(page: string, file: string): Result[] {
   return [...page.matchAll(/<template data-result="([^"]*)"/g)].map(([, packed = ""]) =>
     parseResult(unpack(packed, file), file),

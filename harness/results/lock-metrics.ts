@@ -139,7 +139,7 @@ export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
 
 /**
  * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits those that are
- * still running. Results from before 0.4 have only that count.
+ * still running. That count is used only if the backlog was not measured.
  */
 function sustainedPerMin({ result, arm }: LockMeasurements): number {
   const { backlog, jobs } = arm;

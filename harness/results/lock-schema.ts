@@ -32,7 +32,7 @@ const jobCountsSchema = z.object({
   sequentialDuplicates: z.int(),
   /** Sequential duplicates that no lock can prevent. They follow a planned kill, or an acknowledgement whose outcome is unknown. */
   inherentDuplicates: z.int(),
-  /** Duplicate counts, keyed by the cause of the redelivery: `long job`, a fault's name, or `unknown`. Absent before 0.4. */
+  /** Duplicate counts, keyed by the cause of the redelivery: `long job`, a fault's name, or `unknown`. */
   duplicatesByCause: z.record(z.string(), z.int()).optional(),
   /** duplicated / executed, 0 to 1. */
   duplicateRate: z.number(),
@@ -146,11 +146,11 @@ export const referenceLatencySchema = z.object({
 
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
-  /** The jobs that were completed during the load, divided by its length. Before 0.4, jobs that were completed after it counted, too. */
+  /** The jobs that were completed during the load, divided by its length. */
   throughputPerMin: z.number(),
-  /** The growth of the job backlog during the load. Absent before 0.4. */
+  /** The growth of the job backlog during the load. */
   backlog: backlogSchema.optional(),
-  /** For each job that got the lock: the time from its first call of acquire to its first grant. Absent before 0.4. */
+  /** For each job that got the lock: the time from its first call of acquire to its first grant. */
   grant: latencySchema.optional(),
   /** The lock's load on Redis. Absent if the lock's commands cannot be distinguished from other traffic. */
   redisUsage: redisUsageSchema.optional(),
@@ -162,9 +162,9 @@ const armFiguresSchema = z.object({
   acquireOutsideFaults: latencySchema,
   /** Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested its lock. */
   acquireInBursts: latencySchema.optional(),
-  /** The latency of completed release calls. Absent before 0.4. */
+  /** The latency of completed release calls. */
   release: latencySchema.optional(),
-  /** The latency of plain Redis round trips. Absent in virtual time, with `--rate max --keys N`, and before 0.5. */
+  /** The latency of plain Redis round trips. Absent in virtual time, and with `--rate max --keys N`. */
   reference: referenceLatencySchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
@@ -175,7 +175,7 @@ const armFiguresSchema = z.object({
   refusedDeliveries: z.int(),
   crashes: z.int(),
   cyclesPerSecond: z.number().nullable(),
-  /** Lock contention metrics. Absent for a no-lock baseline, with `--rate max`, and in older results. */
+  /** Lock contention metrics. Absent for a no-lock baseline, and with `--rate max`. */
   contention: contentionSchema.optional(),
   /** Absent with `--rate max`, and if no job finished. */
   leases: leaseFiguresSchema.optional(),
@@ -232,7 +232,7 @@ const armSchema = armFiguresSchema.extend({
   /** The bucket width of the time series, in ms. */
   seriesStepMs: z.number(),
   series: z.array(seriesPointSchema),
-  /** Individual acquire calls, for the chart. Absent for a no-lock baseline, in merged runs, and in older results. */
+  /** Individual acquire calls, for the chart. Absent for a no-lock baseline, and in merged runs. */
   acquires: acquirePointsSchema.optional(),
 });
 
@@ -292,7 +292,7 @@ export const faultRecordSchema = z.object({
   params: z.record(z.string(), z.union([z.number(), z.string()])),
   /** The planned injection time, in ms since the round's load started. null if an event triggers the fault. */
   plannedAtMs: z.number().nullable(),
-  /** The fault's planned duration. Absent if the fault has no duration, was not injected, or was recorded before 0.5. */
+  /** The fault's planned duration. Absent if the fault has no duration, or was not injected. */
   plannedForMs: z.number().optional(),
   injectedAtMs: z.number().nullable(),
   healedAtMs: z.number().nullable(),
@@ -382,13 +382,13 @@ const exploredLockSchema = z.object({
   schedules: z.int(),
   /** The lock's defects, worst first, excluding failures that no lock can prevent. */
   mistakes: z.array(z.string()),
-  /** Describes suspicious lock behavior that violated no check. Absent if there was none, and before 0.6. */
+  /** Describes suspicious lock behavior that violated no check. Absent if there was none. */
   harmless: z.string().optional(),
   /** The search's verdict on each property. These rows are merged into the result's property table. */
   properties: z.array(propertySchema).optional(),
   /** The search's violations, and one example of each tolerated failure. Their evidence events use round number 0. */
   findings: z.array(findingSchema).optional(),
-  /** The search's defects, whose indexes refer to the `findings` above. Absent before 0.9. */
+  /** The search's defects, whose indexes refer to the `findings` above. */
   defects: z.array(defectSchema).optional(),
   /** The command that searches for longer. */
   command: z.string(),
@@ -412,11 +412,11 @@ const benchmarkAuditSchema = z.object({
 export const peakThroughputSchema = z.object({
   arm: z.string(),
   jobsPerSecond: z.number(),
-  /** The throughput in each time slice, with and without the lock. Absent for the baseline, and before 0.5. */
+  /** The throughput in each time slice, with and without the lock. Absent for the baseline. */
   slices: fullLoadSlicesSchema.optional(),
-  /** The mean duration of one throughput sample, in ms. Absent for the no-lock baseline, and before 0.6. */
+  /** The mean duration of one throughput sample, in ms. Absent for the no-lock baseline. */
   sliceMs: z.number().optional(),
-  /** How busy the machine and the workers were during the throughput benchmark. Absent for the baseline, and before 0.6. */
+  /** How busy the machine and the workers were during the throughput benchmark. Absent for the baseline. */
   machine: machineUsageSchema.optional(),
   /** Missing writes and leftover keys. Present only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
@@ -460,7 +460,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   perSecond: z.number(),
   /** Acquires that were refused, failed or never returned. They are not in the distributions. */
   notGranted: z.int().optional(),
-  /** The numbers of failed and total acquire/release cycles, and the first failure's message. Absent before 0.7. */
+  /** The numbers of failed and total acquire/release cycles, and the first failure's message. */
   failures: z.object({ count: z.int(), cycles: z.int(), first: z.string().optional() }).optional(),
   /** Set if a worker's lock stopped working, and did not recover without load. */
   lastingFailure: z.string().optional(),
@@ -473,17 +473,17 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     .object({
       pauseMs: z.number(),
       phaseMs: z.number(),
-      /** The latency of successful acquires. Before 0.7, it included every acquire that returned. */
+      /** The latency of successful acquires. */
       acquire: latencySchema,
-      /** Calls that threw, or were refused although their key was free. Absent before 0.7. */
+      /** Calls that threw, or were refused although their key was free. */
       errors: z.int().optional(),
-      /** Requests that had no answer at the end of the phase. Absent before 0.7. */
+      /** Requests that had no answer at the end of the phase. */
       unfinished: z.int().optional(),
     })
     .optional(),
-  /** The number of unsuccessful calls that a machine stall can explain. Absent before 0.8. */
+  /** The number of unsuccessful calls that a machine stall can explain. */
   stalledCalls: z.object({ failures: z.int(), errors: z.int().optional(), unfinished: z.int().optional() }).optional(),
-  /** A worker's processor time for one acquire and release. Absent for a lock in another language, and before 0.8. */
+  /** A worker's processor time for one acquire and release. Absent for a lock in another language. */
   cpu: z
     .object({
       cycleMs: z.number(),
@@ -494,15 +494,14 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     })
     .optional(),
   /**
-   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's JavaScript lock, and
-   * absent before 0.8.
+   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's JavaScript lock.
    */
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
-  /** Absent before 0.9, and on the user's own servers without `--allow-saturation`. */
+  /** Absent on the user's own servers without `--allow-saturation`. */
   bestCase: bestCaseCostSchema.optional(),
-  /** Only for a user's JavaScript lock in a run of full length, and absent before 0.10. */
+  /** Only for a user's JavaScript lock in a run of full length. */
   longUse: longUseSchema.optional(),
-  /** How much machine stalls affected the latency benchmark. Absent before 0.7. */
+  /** How much machine stalls affected the latency benchmark. */
   stalls: z
     .object({
       /** The share of the calls that a stall of the machine may have delayed. */
@@ -561,7 +560,7 @@ export const lockResultSchema = z.object({
   simulated: z.literal(true).optional(),
   /** True: the run was in virtual time only because no Redis was found. */
   lacksRedis: z.literal(true).optional(),
-  /** Every test of every lock, with the reason if it was skipped. Absent before version 0.9. */
+  /** Every test of every lock, with the reason if it was skipped. */
   tests: z.array(lockTestSchema).readonly().optional(),
   /**
    * The parts into which a long simulation is split. Metrics and findings cover all finished parts, but the plan,
@@ -579,14 +578,14 @@ export const lockResultSchema = z.object({
     rounds: z.int(),
     ttlMs: z.number().optional(),
     hotKeys: hotKeysSchema.optional(),
-    /** How the job handler under test avoids repeating a finished job. The verdict applies only to that handler. Absent before 0.8. */
+    /** How the job handler under test avoids repeating a finished job. The verdict applies only to that handler. */
     handler: handlerSchema.optional(),
-    /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`, since 0.8. */
+    /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`. */
     bullmq: z
       .object({
         lockDurationMs: z.number(),
         stalledIntervalMs: z.number(),
-        /** Absent before 0.9, which retried without limit. */
+        /** Absent: there is no limit. */
         retries: z.object({ attempts: z.int(), backoffMs: z.number(), maxStalledCount: z.number() }).optional(),
       })
       .optional(),
@@ -612,9 +611,9 @@ export const lockResultSchema = z.object({
   explored: z.array(exploredLockSchema).optional(),
   /** The peak jobs per second of each lock and baseline, with a saturated queue, empty jobs and no faults. */
   fullLoad: z.array(peakThroughputSchema).optional(),
-  /** Each lock's latency benchmark. Absent if the run had no benchmark phase, and before 0.6. */
+  /** Each lock's latency benchmark. Absent if the run had no benchmark phase. */
   latency: z.array(latencyBenchmarkSchema).optional(),
-  /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. Absent before 0.7. */
+  /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. */
   costs: z.array(lockCostsSchema).optional(),
   /** Workers that crashed in a benchmark. The history does not record them. */
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),

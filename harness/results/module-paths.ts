@@ -28,7 +28,7 @@ export function withAbsoluteModulePaths<Plan>(plan: Plan, file: string): Plan {
 }
 
 /**
- * Finds a module that an older plan names by its absolute path in another checkout: the longest end of that path that
+ * Finds a module that a stored plan names by its absolute path in another checkout: the longest end of that path that
  * exists in the working folder.
  */
 export function findMovedModule(path: string): string | undefined {

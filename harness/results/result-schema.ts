@@ -4,11 +4,11 @@ import { parseJson } from "../core/text-file.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
 import { compareResultSchema } from "./compare-schema.ts";
-import { addMissingGeneratorVersion, convergeResultSchema } from "./converge-schema.ts";
+import { convergeResultSchema } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
-import { addMissingPropertyResults } from "./older-table.ts";
+import { migrateResult } from "./migrate/result.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
 import { describeJsonFileKind } from "./stored-document.ts";
 
@@ -32,7 +32,7 @@ export type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind
 export type RunResult = Exclude<Result, { kind: "compare" }>;
 
 /**
- * Reads a result of this version or an older one.
+ * Reads a stored result, and gives it today's shape.
  * @param source the file, for the message
  * @throws UsageError if a newer version wrote it, or if it is not a result
  */
@@ -51,10 +51,7 @@ export function parseResult(text: string, source: string): Result {
     );
   }
   const parsed = resultSchema.safeParse(value);
-  if (parsed.success)
-    return addMissingPropertyResults(
-      parsed.data.kind === "converge" ? addMissingGeneratorVersion(parsed.data) : parsed.data,
-    );
+  if (parsed.success) return migrateResult(parsed.data);
   throw broken(source, `${describeSchemaIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 

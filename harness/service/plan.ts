@@ -121,13 +121,13 @@ export const appPlanSchema = z.object({
   tests: z.string().optional(),
   /** How long reused processes are watched after an answer. */
   backgroundWithinMs: z.number().optional(),
-  /** A job is delivered twice on reused processes: before the trials, or instead of them. Absent: never, as in the plans of 0.4. */
+  /** A job is delivered twice on reused processes: before the trials, or instead of them. Absent: never. */
   redelivery: z.enum(["first", "alone"]).optional(),
-  /** Whether `worker-kill` tries every step of one job. Absent in plans before 0.6, which have only timed kills. */
+  /** Whether `worker-kill` tries every step of one job. Absent: the plan has only timed kills. */
   killsAtEachStep: z.boolean().optional(),
-  /** The situations of a real run of jobs. Absent in other modes, and in plans before 0.10. */
+  /** The situations of a real run of jobs. Absent in other modes. */
   situations: z.array(plannedSituationSchema).optional(),
-  /** Whether every outside host has a stub. Absent in other modes, and in plans before 0.10. */
+  /** Whether every outside host has a stub. Absent in other modes. */
   hasStubs: z.boolean().optional(),
   /** The ports of localhost that the program may reach from its private network. Absent if there are none. */
   allowedPorts: z.array(z.int()).readonly().optional(),

@@ -114,7 +114,7 @@ export const REQUIRED_EVIDENCE = {
     collections: "No schedule reached its final garbage collection. Run more schedules.",
   },
   "replicas: no crash": { operations: "No operation was accepted." },
-  "replicas: earlier release": { events: "No step ran." },
+  "replicas: any step": { events: "No step ran." },
 } as const satisfies Record<string, RequiredEvidence>;
 
 /**

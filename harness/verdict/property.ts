@@ -24,7 +24,7 @@ export const propertySchema = z.discriminatedUnion("state", [
     message: z.string(),
     /** The kinds of finding that prove the violation, such as `ownership: deleted`. */
     findings: z.array(z.string()).optional(),
-    /** For a lock: the causes and preceding faults of each violation. Absent in results before version 0.8. */
+    /** For a lock: the causes and preceding faults of each violation. */
     incidents: z.array(violationIncidentSchema).optional(),
     /** Lines of evidence from outside the event history, such as the output of a user's check. */
     evidence: z.array(z.string()).optional(),
@@ -68,7 +68,7 @@ export const assumptionSchema = z.object({
 
 export type Assumption = z.infer<typeof assumptionSchema>;
 
-/** The result fields from which the verdict is derived. They are added to version 0.1 results on reading. */
+/** The result fields from which the verdict is derived. */
 export const verdictSchemaFields = {
   properties: z.array(propertySchema).optional(),
   /** The properties that were skipped or not applicable, each with a short reason: `fencing: the lock has no tokens`. */

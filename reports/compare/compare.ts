@@ -328,7 +328,7 @@ function hasDefaultRegions(result: RunResult): boolean {
   return result.config.regions === undefined || (result.generator === 1 && !result.replay.includes("--regions"));
 }
 
-/** Whether a run used the default `--queue-on`. That default changed in 0.4: before, runs with faults had a separate queue server. */
+/** Whether a run used the default `--queue-on`. Two such runs are comparable even if their defaults differ. */
 const hasDefaultQueuePlace = ({ replay }: RunResult): boolean => !replay.includes("--queue-on");
 
 /** The message that says why two results are not comparable. Undefined: they are comparable. */

@@ -48,7 +48,9 @@ function compareByKind(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (base.kind === "lock" && head.kind === "lock")
     return compareFailures(base, head, (result) => lockFailures(result, base));
   if (base.kind === "app" && head.kind === "app")
-    return base.trials && head.trials ? compareFindings(base, head) : compareFailures(base, head, olderAppFailures);
+    return base.trials && head.trials
+      ? compareFindings(base, head)
+      : compareFailures(base, head, appFailuresWithoutFaults);
   if (base.kind === "converge" && head.kind === "converge") return compareFailures(base, head, convergeFailures);
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   if (base.kind === "explore" && head.kind === "explore")
@@ -164,8 +166,8 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
 const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
   (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
 
-/** Indexes the failures of a `harness app` result from version 0.1, whose findings do not record their fault. */
-function olderAppFailures(result: AppResult): Map<string, Failure<AppResult>> {
+/** Indexes the failures of a `harness app` result without trials, whose findings do not record their fault. */
+function appFailuresWithoutFaults(result: AppResult): Map<string, Failure<AppResult>> {
   return new Map(
     mergeFindingLists([result.findings]).map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,

@@ -34,7 +34,7 @@ export const NOISY_MACHINE_NOTE = "the machine disturbed a latency benchmark";
 export type BaseAndHeadMeasurements = readonly [base: LockMeasurements, head: LockMeasurements];
 export type ComparedLockMetric = Omit<ComparedMetric, "group">;
 
-/** Whether both runs recorded the stalls of their machines. Runs from before 0.7 did not. */
+/** Whether both runs recorded the stalls of their machines. */
 export const bothRunsRecordedStalls = (sides: BaseAndHeadMeasurements): boolean =>
   sides.every(({ latency }) => latency?.stalls !== undefined);
 

@@ -192,8 +192,8 @@ export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): La
 }
 
 /**
- * Whether two runs measured peak throughput in the same way. Before 0.6, it was measured without warming up the workers, so the same
- * lock appeared to cost less.
+ * Whether two runs measured peak throughput in the same way. A run without `sliceMs` did not warm up its workers, so the same
+ * lock appears to cost less.
  */
 export function hasSameThroughputMethod(base: LockResult, head: LockResult): boolean {
   const isWarm = ({ fullLoad = [] }: LockResult) => fullLoad.some(({ sliceMs }) => sliceMs !== undefined);

@@ -37,7 +37,6 @@ export function listAppDefects(result: AppResult): Defect[] {
     const isExplainedByStatus = isFirst && status === "failed" && !known && !redelivery?.counterexample;
     const { check, fault, fix, sources, isOfOverlap } = same[0]!;
     const where = [...new Set(faults)].join("; ");
-    // Older results do not name a finding's fault.
     const harm = fault === undefined || isOfOverlap ? undefined : titleJobHarm(check, fault === null ? [] : [fault]);
     const notes = isExplainedByStatus ? [statusReason] : defect.notes;
     return {

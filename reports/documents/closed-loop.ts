@@ -47,7 +47,7 @@ export function explainClosedLoop(result: LockResult): string[] {
 
 /** Describes the benchmark conditions. */
 export function describeBenchmarkConditions({ arms }: LockResult): string[] {
-  // Omit the note on command batching for results without machine usage. They come from older versions, which batched only the
+  // Omit the note on command batching for a result without machine usage, because its run batched only the
   // built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   return [

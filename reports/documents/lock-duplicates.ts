@@ -6,7 +6,7 @@ import { escapeAndTruncate, formatNumber, plural, withNoBreakSpaces } from "../f
 import { duplicateTimeline } from "../html/charts/timeline.ts";
 import { scrollableRegion } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
-import { ALREADY_DONE_CHECK_LABEL, testedJobHandler } from "../summary/handler.ts";
+import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
 import { describeMeasurementPhase } from "../summary/lock-benchmarks.ts";
 import { type DuplicateJobCounts, locksAndMainBaseline } from "../summary/lock-figures.ts";
@@ -24,7 +24,7 @@ export function drawDuplicateJobsTable(result: LockResult): Markup {
   const head = html`<tr><th scope="col"><span class="sr">Handler</span></th>${arms.map((arm) => html`<th scope="col">${lockOrBaselineLabel(arm)}</th>`)}</tr>`;
   const plainCells = arms.map(({ name }) => drawCell(plainHandler?.find(({ arm }) => arm === name)));
   const judgedCells = arms.map((arm) => drawCell(arm.jobs, arm.role === "lock" ? toneOfDuplicates(arm) : "plain"));
-  const rows = html`${plainHandler && html`<tr>${PLAIN_HEADING}${plainCells}</tr>`}<tr>${testedJobHandler(result) === "plain" ? PLAIN_HEADING : CAREFUL_HEADING}${judgedCells}</tr>`;
+  const rows = html`${plainHandler && html`<tr>${PLAIN_HEADING}${plainCells}</tr>`}<tr>${result.plan.handler === "plain" ? PLAIN_HEADING : CAREFUL_HEADING}${judgedCells}</tr>`;
   const losses = arms
     .filter(({ jobs }) => jobs.lost > 0)
     .map(

@@ -11,8 +11,12 @@ import {
   type ShownFinding,
   toSentence,
 } from "../../harness/results/causes.ts";
+import {
+  type FindingTextLookup,
+  legacyFindingText,
+  retiredAppFindingText,
+} from "../../harness/results/migrate/finding-texts.ts";
 import { escapeAndTruncate, formatDuration } from "../format.ts";
-import { type FindingTextLookup, legacyFindingText } from "./older-classes.ts";
 
 /** Groups the findings of any kind of result by their cause. */
 export function groupFindingsByCause(findings: readonly ShownFinding[]): FailureCause[] {
@@ -25,13 +29,13 @@ export function groupFindingsByCause(findings: readonly ShownFinding[]): Failure
   });
 }
 
-/** A finding's title, explanation and fix. Undefined if only older versions produce this kind of finding. */
+/** A finding's title, explanation and fix. Undefined for an unknown kind of finding. */
 export function textOfFinding(finding: FindingTextLookup): FindingClass | undefined {
   const text = findingClassOf(finding);
   // The cast is needed because `harness app` finding texts have no `fix` unless the cause is proven.
   return text
     ? { ...text, ...legacyFindingText(finding) }
-    : (appFindingTexts[finding.class] as FindingClass | undefined);
+    : ((appFindingTexts[finding.class] ?? retiredAppFindingText(finding.class)) as FindingClass | undefined);
 }
 
 export const titleOfFinding = (finding: ShownFinding): string =>

@@ -176,7 +176,7 @@ export function describeFinalStateFailure(
   if (about === TEMPORARY_REVERT) return "The view is reverted, and later restored";
   if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   if (merges.length === 0) return "After the last step";
-  // Use generic wording for results from 0.1, which recorded neither the individual merges nor which replica was wrong.
+  // Use generic wording if the steps show neither the individual merges nor which replica was wrong.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
   const [id, other] = [region, comparedWith].map((index) => escapeAndTruncate(regionIds[index ?? -1] ?? "", 20));
   const isNew = steps.some((step) => step.kind === "join" && step.region === region);
@@ -194,7 +194,7 @@ export function changesOfStep(
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
   const changes = diffReplicaValues(before?.value ?? valueAtStart, step.value).map(focusChange);
   if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
-  // Keep only the fields that the operation names. Results from 0.1 lack the initial value, so untouched fields would
+  // Keep only the fields that the operation names. Without the initial value, untouched fields would
   // appear changed.
   const named = changes.filter(({ place }) => step.text.includes(` ${place}`));
   return named.length > 0 ? named : changes;

@@ -4,10 +4,6 @@ import { formatDuration } from "../format.ts";
 
 export const ALREADY_DONE_CHECK_LABEL = 'the "already done?" check';
 
-/** The job handler that the run tested. Results before 0.8 do not store it, so it is inferred from `--ack`. */
-export const testedJobHandler = ({ plan, config }: LockResult): JobHandlerKind =>
-  plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check");
-
 const STEPS: Readonly<Record<Exclude<JobHandlerKind, "plain">, string>> = {
   "redelivery check": "check that the job is still pending, and acknowledge it.",
   "done marker": 'skip a job with a "done" marker; set it after the work.',
@@ -21,7 +17,7 @@ const MARKER_CAVEATS = [
 /** Tells users what their own job handler must do to be as safe as the handler that passed. */
 export function adviseOnJobHandler(result: LockResult): string[] {
   const { status, power, arms, plainHandler = [] } = result;
-  const handler = testedJobHandler(result);
+  const { handler = "redelivery check" } = result.plan;
   if (status !== "passed" || power === null || handler === "plain") return [];
   const hasPlainDuplicates = plainHandler.some(
     ({ arm, duplicated }) => duplicated > 0 && arms.some(({ name, role }) => name === arm && role === "lock"),

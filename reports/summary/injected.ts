@@ -43,7 +43,7 @@ const byDisplayRank = (a: FaultRecord, b: FaultRecord): number => displayRankOf(
 const listInjected = ({ faults }: LockResult): FaultRecord[] =>
   faults.filter(({ name, injectedAtMs }) => injectedAtMs !== null && name !== "failover");
 
-/** A fault's planned duration. Older results store only the measured duration, which is rounded to hide its timing error. */
+/** A fault's planned duration, or else its measured one, rounded to hide the timing error. */
 export function lengthOfFaultMs({ plannedForMs, injectedAtMs, healedAtMs }: FaultRecord): number | undefined {
   if (plannedForMs !== undefined || injectedAtMs === null || healedAtMs === null) return plannedForMs;
   return Number((healedAtMs - injectedAtMs).toPrecision(2));

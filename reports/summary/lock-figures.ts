@@ -9,7 +9,6 @@ import {
 } from "../../harness/results/lock-schema.ts";
 import { escapeAndTruncate, formatNumber, formatPercent, joinWithAnd, plural } from "../format.ts";
 import { findSaturatedResource } from "./bottleneck.ts";
-import { testedJobHandler } from "./handler.ts";
 import { isPauseFault, lengthOfFaultMs } from "./injected.ts";
 import { isBaselineWithoutDoneCheck, lockOrBaselineTitle, locksWithoutBaselines, mainBaseline } from "./lock.ts";
 import { explainBenchmarks, explainMissingPeakThroughput } from "./lock-benchmarks.ts";
@@ -87,7 +86,7 @@ function explainRedeliveryCheck(result: LockResult): string[] {
   );
   const also = stopped.length === 0 ? "" : `, some because of ${joinWithAnd(stopped.map(duplicateCauseLabel))}`;
   return [
-    `The handler skips a job that is already done${testedJobHandler(result) === "done marker" ? "" : ", or was redelivered to another worker"}. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
+    `The handler skips a job that is already done${result.plan.handler === "done marker" ? "" : ", or was redelivered to another worker"}. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
   ];
 }
 

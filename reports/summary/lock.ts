@@ -20,7 +20,7 @@ import {
   joinWithAnd,
   plural,
 } from "../format.ts";
-import { ALREADY_DONE_CHECK_LABEL, testedJobHandler } from "./handler.ts";
+import { ALREADY_DONE_CHECK_LABEL } from "./handler.ts";
 import { listPropertyNamesInState } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
@@ -55,7 +55,7 @@ export function lockRunHeadline(result: LockResult): string {
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
   const outcome =
     twice === 0
-      ? `No duplicates with ${names}${testedJobHandler(result) === "plain" ? "" : ` plus ${ALREADY_DONE_CHECK_LABEL}`}`
+      ? `No duplicates with ${names}${result.plan.handler === "plain" ? "" : ` plus ${ALREADY_DONE_CHECK_LABEL}`}`
       : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
   if (isIncident(result))
     return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;

@@ -57,9 +57,7 @@ describe.each(releases)("files stored by release %s", (release) => {
     writeFileSync(join(cwd, "copy.mjs"), copy);
     await harness("report", ...folders, "--reporter", "terminal,html,markdown,junit,./copy.mjs");
     for (const folder of folders) {
-      // Undo the only migration of results, which adds `--generator 1` to old commands.
-      const read = JSON.parse(text(`${folder}/read.json`).replaceAll(" --generator 1", ""));
-      expect(read, folder).toMatchObject(json(`${folder}/result.json`));
+      expect(json(`${folder}/read.json`), folder).toMatchObject(json(`${folder}/result.json`));
       expect(text(`${folder}/report.html`)).toContain("</html>");
     }
   });

@@ -32,7 +32,7 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
       {
         name: "the fault hit a renewal",
         usualReason: "It hits 30% of the renewals at random, so try another --seed.",
-        // Requires that the fault hit a command while the lock was held. Histories from before 0.6.0 have no `hits`, and are accepted.
+        // Requires that the fault hit a command while the lock was held. A history that does not record `hits` is accepted.
         reached: (round) =>
           withinHold(round, faultName).some(
             ({ window: { hits }, hold }) => hits?.some(({ atNs }) => atNs < hold.endNs) ?? true,

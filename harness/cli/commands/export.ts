@@ -8,11 +8,11 @@ import { listOption, option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { refuseForeignFile } from "../../core/own-file.ts";
 import { makeFolders } from "../../core/storage-error.ts";
-import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import type { WholeHistory } from "../../history/export/binary.ts";
 import { type ExportFormat, exportFormats } from "../../history/export/registry.ts";
 import { histogramLog } from "../../results/histogram-log.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
+import { readHistoryOfAnyVersion } from "../../results/migrate/history.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 

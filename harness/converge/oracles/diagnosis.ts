@@ -1,5 +1,4 @@
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
-import { FATE_BY_HOP } from "../../results/converge-schema.ts";
 import { describeHarm } from "./harm-texts.ts";
 import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
 
@@ -212,12 +211,11 @@ const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 
 /** Diagnoses an application's failure from the faults that its counterexample requires, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
-  const { about, lockedOut, undelivered, needs = [] } = failure;
+  const { about, lockedOut, harm, needs = [] } = failure;
   if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
   const byClock = diagnoseByClock(failure, regionIds[0] === "server");
   if (byClock) return byClock;
   const byNeeds = diagnoseByNeeds(failure, regionIds[0] === "server");
-  const { harm = undelivered && { ...undelivered, fate: FATE_BY_HOP[undelivered.stuckAt] } } = failure;
   const byMessages = diagnoseByMessages(failure);
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);

@@ -1,7 +1,6 @@
 // Builds the readable steps of a counterexample. One schedule step can produce several lines, such as a sync and its messages.
 
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
-import { FATE_BY_HOP } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
 import type { Failure } from "../world/world.ts";
 import { abridgeMessage } from "./abridge-message.ts";
@@ -26,7 +25,7 @@ interface Endpoint {
   index: number;
 }
 
-type Explanation = Pick<ConvergeFailure, "harm" | "undelivered" | "lockedOut">;
+type Explanation = Pick<ConvergeFailure, "harm" | "lockedOut">;
 
 /** The checks that compare two views. Only their failures have a differing value that can be traced through the messages. */
 const COMPARING_ORACLES = [
@@ -178,10 +177,7 @@ export class StepLog {
       for (const { step } of marked) Object.assign(step, { isEvidence: true, isOnTrace: true });
       if (line && note) line.step.note = note;
     }
-    const { value, writer, reader, fate } = trace.harm;
-    const stuckAt = (["writer", "server", "reader"] as const).find((hop) => FATE_BY_HOP[hop] === fate);
-    const isUndelivered = stuckAt && hasServer && comparedWith !== undefined;
-    return { harm: trace.harm, ...(isUndelivered && { undelivered: { value, writer, reader, stuckAt } }) };
+    return { harm: trace.harm };
   }
 
   private findLockout(region: number | undefined): ConvergeFailure["lockedOut"] {

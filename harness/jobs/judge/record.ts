@@ -15,7 +15,7 @@ export interface Effect {
 
 /** One submitted job or request, with the side effects that were observed for it. More than one means a duplicate. */
 export interface JobRecord {
-  /** Only in histories before 0.6: the tables in which a missing job may still be waiting. */
+  /** The tables in which a missing job may still be waiting, if a stored history names them. */
   inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
   /** The job's id. Undefined if side effects carry no usable id, so that jobs can only be counted. */
   name: string | undefined;
@@ -67,7 +67,7 @@ export interface Recovery {
   attempts: RecoveryCheck[];
   /** Why the result is inconclusive, if unfinished jobs were still stored at the end and the clock could not be advanced to see whether they are redelivered. */
   stillStored?: string | undefined;
-  /** A queue timeout that was too long for the test to wait for. Only results stored before version 0.6 have this field. */
+  /** A queue timeout that was too long for the test to wait for. Only a stored history can name one. */
   longTimeoutMs?: number | undefined;
 }
 

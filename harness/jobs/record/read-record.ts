@@ -217,7 +217,7 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
   return Math.max(missesLoss ? 0 : inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
 }
 
-/** Marks the unfinished jobs that may still be waiting in a table. Only event logs from before version 0.6 need this. */
+/** Marks the unfinished jobs that may still be waiting in a table. Only a stored history can name such tables. */
 function markJobsLeftInTables(round: IndexedRound, units: readonly JobRecord[]): void {
   const claims = round.marks("claims")[0]?.detail;
   if (!claims) return;

@@ -2,6 +2,7 @@ import type { ArmRound } from "../../contracts/check.ts";
 import { type FaultWindow, faultAffectsWorker, faultWindows, overlapsInterval } from "../../history/fault-windows.ts";
 import { indexRoundEvents } from "../../history/round-index.ts";
 import { keyPattern } from "../../redis/commands.ts";
+import { readEvents } from "../../results/migrate/app-history.ts";
 import { type AppPlan, hasSelfReportedEffects, roleOf } from "../../service/plan.ts";
 import {
   type AppEvent,
@@ -16,7 +17,6 @@ import {
 } from "../../service/record/events.ts";
 import { firstBatchEvents } from "../infer/job-names.ts";
 import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "../infer/locks.ts";
-import { readEvents } from "./older-history.ts";
 
 export interface AppFault extends FaultWindow {
   /** The process that the fault hit, such as `2.1` for worker 2's first process. Undefined if the fault does not target a worker. */
@@ -56,7 +56,7 @@ export interface ParsedRound {
 /** A fault is logged with a delay, so a request that it interrupted may have failed up to this long before the fault's timestamp. */
 const FAULT_LOG_LAG_NS = 1e9;
 
-/** Parses a stored event log from any Holdfast version. Tests that were interrupted during worker start-up are dropped. */
+/** Parses a stored event log. Tests that were interrupted during worker start-up are dropped. */
 export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ParsedRound[] {
   const hasBegun = ({ events }: ArmRound) =>
     events.some(({ op, outcome }) => op === "effect" || outcome === "load-start" || outcome === "step");

@@ -35,13 +35,13 @@ export function findAssumptions(
   return [
     ...decisive,
     ...findNeededDeadlineExtensions(record),
-    ...listLegacyLostRowAssumptions(record),
+    ...listLostRowAssumptions(record),
     ...(retries ? [retries] : []),
   ];
 }
 
-/** For histories before 0.6 only: reports the assumption that a job still waiting in a table was lost. Those versions could not advance the clocks to check. */
-function listLegacyLostRowAssumptions(record: AppRecord): Assumption[] {
+/** Reports the assumption that a job still waiting in a table was lost, for a stored run that did not advance the clocks to check. */
+function listLostRowAssumptions(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
   const losses = computeVerdict(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
   const unit = losses.flatMap(({ units }) => units).find(({ inRow }) => inRow);

@@ -6,34 +6,8 @@ type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 const STOLEN_LOCK_TEXT = "A third worker can then acquire the lock while its holder is still working.";
 const UNKNOWN_CAUSE_TEXT = "The timeline shows the job's commands, but they do not prove a single cause.";
 
-/** The titles of finding classes that occur only in results from version 0.1. Those results contain their own fix text. */
-const LEGACY_FINDING_TITLES: Readonly<Record<string, string>> = {
-  "taken back at a start": "A restarted worker requeued jobs that other workers were running",
-  "taken back too early": "A job was requeued while a worker was still running it",
-  "taken back twice": "A job was requeued twice, so the queue had two copies",
-  "sent to all copies": "Each worker gets each job",
-  "put back": "A worker requeued a job that it had completed",
-  "same consumer": "Several workers read a stream under the same consumer name",
-  "given back": "A worker finished its job during shutdown, and another worker repeated it",
-  "given up": "A worker abandoned a job, but still completed it",
-  "not claimed": "A worker ran a job that another worker had claimed",
-  "not looked again": "A worker acquired the lock for a job that was already done",
-  "locked for long": "Jobs stay locked for a long time",
-  "nobody looks": "Nobody looks for stalled jobs",
-  "taken for done": "A worker treated an unfinished job as done",
-  "finished too early": "A worker marked a job as done in Redis before doing it",
-  "finished without effect": "A worker marked a job as done, but the job had no effect",
-  forgotten: "Redis assigned a job to a worker that does not know about it",
-};
-
 /** The explanations of the findings of `harness app`, by their class. */
 export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
-  ...Object.fromEntries(
-    Object.entries(LEGACY_FINDING_TITLES).map(([name, title]) => [
-      name,
-      { title, why: "An earlier version of Holdfast inferred this from the events." },
-    ]),
-  ),
   "worker stood still": {
     title: "A worker was paused, and another did its job",
     why: "A lock can expire while its holder is paused. When the holder resumes, it does not know that another worker has the job.",
@@ -153,11 +127,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "worker crashed": {
     title: "A worker crashed",
     why: "The worker process exited with an error, and Holdfast restarted it.",
-  },
-  // This finding class occurs only in results from earlier versions.
-  "producer failed": {
-    title: "The producer failed",
-    why: "The --start command exited with an error. Its output says why.",
   },
   "cross slot": {
     title: "Redis Cluster refused a command",

@@ -109,7 +109,7 @@ const connectionOf = ({ detail }: { detail: { node: number; client: string } }):
   `${detail.node} ${detail.client}`;
 
 /**
- * Attributes each traced Redis command to the worker that was using its client address at that time. Older versions and runs without
+ * Attributes each traced Redis command to the worker that was using its client address at that time. Some stored histories, and runs without
  * the built-in proxy record no addresses, so their senders are inferred.
  */
 function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {

@@ -6,7 +6,7 @@ import { UsageError } from "../../core/errors.ts";
 const texts = z.array(z.string()).readonly().default([]);
 const nothing = z.object({});
 
-/** What was seen while a worker's job was stepped: its own side effect, or none. Only histories before 0.10 have `unattributed`. */
+/** What was seen while a worker's job was stepped: its own side effect, or none. `unattributed` is only read, from stored histories. */
 const steppedEffectSchema = z.enum(["own", "unattributed", "none"]);
 export type SteppedEffect = z.infer<typeof steppedEffectSchema>;
 
@@ -66,7 +66,7 @@ const MARKS = {
   strike: z.object({ trial: z.number(), fault: z.string() }),
   /**
    * The worker that this fault hit got no reply from `heldSinceNs` on, and had the locks `keys`.
-   * `inJob`: its locks or its held replies showed a job. Older histories do not say.
+   * `inJob`: its locks or its held replies showed a job. Absent: unknown.
    * `steppedEffect`: present if the verdict needs this fault to follow the worker's own effect.
    */
   aimed: z.object({
@@ -77,7 +77,7 @@ const MARKS = {
     isAfterEffect: z.boolean().optional(),
     steppedEffect: steppedEffectSchema.optional(),
   }),
-  /** Only in histories before 0.6. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
+  /** Only read, from stored histories. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
   claims: z.object({
     tables: texts,
     isQueue: z.boolean(),
@@ -224,7 +224,7 @@ const OTHER_EVENTS = {
     /** For a script: its name or hash, and its first key. */
     args: texts,
     keys: texts,
-    /** `nothing`, in older histories: a write that changed nothing. */
+    /** `nothing`, in a stored history: a write that changed nothing. */
     does: z.enum(["reads", "moves", "removes", "nothing"]),
     /** True if the reply contained the job. */
     gets: z.boolean().default(false),

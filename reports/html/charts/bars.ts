@@ -62,7 +62,7 @@ export function horizontalBarChart({ title, note, bars, leastEnd, formatTick }: 
 interface LockThroughput {
   label: string;
   series: SeriesName;
-  /** Peak jobs per second with and without the lock. Results from before 0.5 have no confidence interval. */
+  /** Peak jobs per second with and without the lock. The confidence interval may be missing. */
   throughput: Throughput | { withLock: number; withoutLock: number | undefined };
 }
 

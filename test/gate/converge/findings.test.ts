@@ -45,9 +45,10 @@ test.each([
       `${POST} const sent = new Set();`,
     );
     const { causes, crdt } = await searchFiles({ "replicas.mjs": text }, { index: 0, regions: 3 });
-    const [{ undelivered, steps }] = causes;
-    expect(undelivered).toMatchObject({ value: "v1", stuckAt });
-    expect(steps.filter(({ region, received }) => received && region === undelivered.reader)).toMatchObject([
+    const [{ harm, steps }] = causes;
+    const fate = { writer: "upload lost", server: "not forwarded", reader: "ignored" }[stuckAt];
+    expect(harm).toMatchObject({ value: "v1", fate });
+    expect(steps.filter(({ region, received }) => received && region === harm.reader)).toMatchObject([
       { isEvidence: true },
     ]);
     expect(diagnose(causes[0], crdt.regionIds).fix !== undefined).toBe(stuckAt === "writer");
@@ -60,7 +61,7 @@ test("a divergence finding does not guess how far a missing value travelled if s
     POST,
   );
   const { causes } = await searchFiles({ "replicas.mjs": text }, { index: 0, regions: 3 });
-  expect([causes[0].oracle, causes[0].undelivered]).toEqual(["DIVERGED", undefined]);
+  expect([causes[0].oracle, causes[0].harm]).toEqual(["DIVERGED", undefined]);
 });
 
 test("a failed IndexedDB write is reported with the application's source line", async () => {

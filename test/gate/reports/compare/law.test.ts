@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { addMissingPropertyResults } from "../../../../harness/results/older-table.ts";
+import { migrateResult } from "../../../../harness/results/migrate/result.ts";
 import { verdictOf } from "../../../../harness/verdict/verdict.ts";
 import { suggestGitDiff } from "../../../../reports/summary/compare.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
@@ -19,7 +19,7 @@ const pick = (items, at) => items[at % items.length];
 function sound(result, arm?) {
   const properties = ["progress", "no crash"].map((name) => ({ arm, name, state: "held", tested: { jobs: 9 } }));
   return {
-    ...addMissingPropertyResults(result),
+    ...migrateResult(result),
     status: "passed",
     findings: [],
     defects: [],

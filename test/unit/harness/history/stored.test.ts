@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { readHistoryOfAnyVersion } from "../../../../harness/faults/older-history.ts";
+import { readHistoryOfAnyVersion } from "../../../../harness/results/migrate/history.ts";
 
 let folder: string;
 beforeEach(() => {

@@ -37,5 +37,5 @@ test("only two modules contain code that marks a property as passed: the coverag
   const makers = readdirSync("harness", { recursive: true }).filter(
     (file) => file.endsWith(".ts") && readFileSync(`harness/${file}`, "utf8").includes('state: "held",'),
   );
-  expect(makers.sort()).toEqual(["results/older-table.ts", "verdict/evidence.ts"]);
+  expect(makers.sort()).toEqual(["results/migrate/property-table.ts", "verdict/evidence.ts"]);
 });

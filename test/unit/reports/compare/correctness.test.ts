@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { MatrixCell } from "../../../../harness/results/matrix-schema.ts";
-import { addMissingPropertyResults } from "../../../../harness/results/older-table.ts";
+import { migrateResult } from "../../../../harness/results/migrate/result.ts";
 import type { RunResult } from "../../../../harness/results/result-schema.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
@@ -213,8 +213,8 @@ test.each([
 
 test("a comparison counts a new bug with two symptoms as one failure, and stores the steps that lead to it", () => {
   const findings = [overlapFinding(), { ...overlapFinding(), check: "duplicates", class: "concurrent" }];
-  const head = addMissingPropertyResults(lockResult({ status: "failed", findings }));
-  const { correctness, defects } = compared(addMissingPropertyResults(lock), head, { paired: false });
+  const head = migrateResult(lockResult({ status: "failed", findings }));
+  const { correctness, defects } = compared(migrateResult(lock), head, { paired: false });
   expect(correctness.filter(({ fails }) => fails)).toHaveLength(1);
   expect(defects).toMatchObject([{ steps: expect.arrayContaining([expect.objectContaining({ isFault: true })]) }]);
 });

@@ -1,5 +1,6 @@
-import type { FindingClass } from "../../harness/contracts/check.ts";
-import { findingTag } from "../../harness/results/causes.ts";
+// The texts of findings that only stored results have. A result holds its findings' classes, but not their titles.
+import type { FindingClass } from "../../contracts/check.ts";
+import { findingTag } from "../causes.ts";
 
 /** The finding fields needed to look up its title and explanation. */
 export interface FindingTextLookup {
@@ -49,4 +50,32 @@ export function legacyFindingText(finding: FindingTextLookup): Partial<FindingCl
   const sender = evidence.findLast(({ op }) => op === "trace")?.detail?.worker;
   const showsTheft = holder !== undefined && sender !== undefined && sender !== holder;
   return check === "ownership" && showsTheft ? undefined : OLDER[findingTag(finding)];
+}
+
+/** The titles of finding classes that occur only in results from the first versions. Those results contain their own fix text. */
+const APP_TITLES: Readonly<Record<string, string>> = {
+  "taken back at a start": "A restarted worker requeued jobs that other workers were running",
+  "taken back too early": "A job was requeued while a worker was still running it",
+  "taken back twice": "A job was requeued twice, so the queue had two copies",
+  "sent to all copies": "Each worker gets each job",
+  "put back": "A worker requeued a job that it had completed",
+  "same consumer": "Several workers read a stream under the same consumer name",
+  "given back": "A worker finished its job during shutdown, and another worker repeated it",
+  "given up": "A worker abandoned a job, but still completed it",
+  "not claimed": "A worker ran a job that another worker had claimed",
+  "not looked again": "A worker acquired the lock for a job that was already done",
+  "locked for long": "Jobs stay locked for a long time",
+  "nobody looks": "Nobody looks for stalled jobs",
+  "taken for done": "A worker treated an unfinished job as done",
+  "finished too early": "A worker marked a job as done in Redis before doing it",
+  "finished without effect": "A worker marked a job as done, but the job had no effect",
+  forgotten: "Redis assigned a job to a worker that does not know about it",
+  "producer failed": "The producer failed",
+};
+
+export function retiredAppFindingText(name: string): Pick<FindingClass, "title" | "why"> | undefined {
+  const title = APP_TITLES[name];
+  return title === undefined
+    ? undefined
+    : { title, why: "An earlier version of Holdfast inferred this from the events." };
 }

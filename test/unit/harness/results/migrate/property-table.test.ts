@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { addMissingPropertyResults } from "../../../../harness/results/older-table.ts";
-import { verdictOf } from "../../../../harness/verdict/verdict.ts";
-import { appResult } from "../../../fixtures/results/app-result.ts";
-import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtures/results/converge-result.ts";
-import { exploreResult } from "../../../fixtures/results/explore-result.ts";
-import { lockResult, overlapFinding, shortLeaseTrial } from "../../../fixtures/results/lock-result.ts";
-import { passedLock } from "../../../fixtures/results/with-properties.ts";
+import { addMissingPropertyResults } from "../../../../../harness/results/migrate/property-table.ts";
+import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
+import { appResult } from "../../../../fixtures/results/app-result.ts";
+import { convergeResult, failedConvergeResult, zooResult } from "../../../../fixtures/results/converge-result.ts";
+import { exploreResult } from "../../../../fixtures/results/explore-result.ts";
+import { lockResult, overlapFinding, shortLeaseTrial } from "../../../../fixtures/results/lock-result.ts";
+import { passedLock } from "../../../../fixtures/results/with-properties.ts";
 
 const failedLock = () => lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
 

@@ -1,7 +1,7 @@
-import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
-import { UsageError } from "../core/errors.ts";
-import { readStoredHistory, type StoredHistory } from "../history/read.ts";
-import { faultNamed } from "./registry.ts";
+import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
+import { UsageError } from "../../core/errors.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import { readStoredHistory, type StoredHistory } from "../../history/read.ts";
 
 /** Reads a history that an earlier release may have written. */
 export async function readHistoryOfAnyVersion(folder: string): Promise<StoredHistory> {

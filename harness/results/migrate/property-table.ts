@@ -1,10 +1,10 @@
 // Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one format.
-import type { Limit, Property } from "../verdict/property.ts";
-import type { AppResult } from "./app-schema.ts";
-import { findingTag, type ShownFinding } from "./causes.ts";
-import type { ConvergeResult } from "./converge-schema.ts";
-import type { ExploreResult } from "./explore-schema.ts";
-import type { LockResult } from "./lock-schema.ts";
+import type { Limit, Property } from "../../verdict/property.ts";
+import type { AppResult } from "../app-schema.ts";
+import { findingTag, type ShownFinding } from "../causes.ts";
+import type { ConvergeResult } from "../converge-schema.ts";
+import type { ExploreResult } from "../explore-schema.ts";
+import type { LockResult } from "../lock-schema.ts";
 
 type Result = LockResult | ExploreResult | AppResult | ConvergeResult;
 
