@@ -1,6 +1,6 @@
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { describeHarm } from "./harm-texts.ts";
-import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
+import { NOT_REPEATABLE, TEMPORARY_REVERT, WRONG_POSITION } from "./registry.ts";
 
 export interface LikelyCause {
   /** A headline for the failure, if one is known that is more specific than the failed check's title. */
@@ -249,6 +249,13 @@ function diagnoseByClock(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       title: "A wall clock decides which write wins",
       cause: `${lostWrite} With correct clocks, it takes effect.`,
       fix: USE_HYBRID_CLOCK,
+    };
+  }
+  if (failure.about === WRONG_POSITION) {
+    return {
+      title: "An item is inserted in the wrong place",
+      cause: "No actions were concurrent. If one replica makes all of them, the item lands where it was inserted.",
+      fix: "If stamps order the items, raise the local clock or counter as soon as an item is received.",
     };
   }
   if (lostWrite && faults.length === 0 && oracle === "LATER-WRITE-LOST") {

@@ -98,6 +98,9 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
 ];
 
+/** The `about` of a LATER-WRITE-LOST failure in which an inserted value is kept, but lands in the wrong place. */
+export const WRONG_POSITION = "an item in the wrong place";
+
 const APP_ORACLES: readonly Oracle[] = [
   {
     name: "VIEW-CHECK",
@@ -122,7 +125,7 @@ const APP_ORACLES: readonly Oracle[] = [
     title: "a write loses to an earlier one that its replica had seen",
     tier: "end",
     summary:
-      "With defineReplicas: a replica had seen all earlier actions, but its write has no effect, or the value that it overwrote returns",
+      "With defineReplicas: a replica had seen all earlier actions, but its write has no effect, its insert lands in the wrong place, or the value that it overwrote returns",
   },
   {
     name: "CALM-RUN",

@@ -5,12 +5,13 @@
 // 1. If fault-free sequential runs keep the write, the timing of a sync undid it.
 // 2. Otherwise, the acting replica runs all actions itself. If it keeps the write then, the other replica's writes defeated it.
 // 3. A write that never showed may have been refused by design. It counts only if merely repeating it makes it succeed.
-import { TEMPORARY_REVERT } from "../oracles/registry.ts";
+import { TEMPORARY_REVERT, WRONG_POSITION } from "../oracles/registry.ts";
 import { same, showBeside } from "../values.ts";
 import { listGeneratedStrings } from "./copy.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { type ActionRecord, hasChangedLocalView, hasUnknownOutcome, isUndoneIn } from "./history.ts";
-import { type BaselineAction, type BaselineRun, runBriefly, SequentialBaseline } from "./sequential-baseline.ts";
+import { findViewWithRightPosition } from "./insert-position.ts";
+import { type BaselineRun, moveToOneReplica, runBriefly, SequentialBaseline } from "./sequential-baseline.ts";
 
 /** How many controls must agree, each with other random numbers. If random ids decide, one control in four can agree by chance. */
 const TRIALS = { plain: 1, withRandom: 10 };
@@ -24,7 +25,7 @@ export async function checkCausality(execution: ScheduleExecution): Promise<void
   if (devices.time.hadClockReads && followsInNoTime(write)) return;
   const { view } = devices.replicas[0]!;
   const isLost = isUndoneIn(view, write);
-  if (!isLost && !write.reverted) return;
+  if (!isLost && !write.reverted) return await checkPosition(execution);
   const expectedViews =
     (hasChangedLocalView(write) ? await listViewsIfAlwaysKept(execution) : undefined) ??
     (isLost ? await listViewsOfOneReplica(execution) : undefined);
@@ -34,6 +35,17 @@ export async function checkCausality(execution: ScheduleExecution): Promise<void
   const actual = `${isLost ? "" : "in between, "}${showBeside(shown, expectedViews[0])}`;
   world.fail("LATER-WRITE-LOST", write.device.index, expected, actual, isLost ? undefined : TEMPORARY_REVERT);
   if (isLost) world.failure!.expectedViews = expectedViews;
+}
+
+async function checkPosition(execution: ScheduleExecution): Promise<void> {
+  const { world, devices, history } = execution;
+  const { device, choices, concurrentActions } = history.records.at(-1)!;
+  const right = concurrentActions.length === 0 ? await findViewWithRightPosition(execution) : undefined;
+  if (!right) return;
+  const { view } = devices.replicas[0]!;
+  const expected = `${device.id}'s ${choices.describe()} inserts where it does on a single replica: ${showBeside(right.view, view)}`;
+  world.fail("LATER-WRITE-LOST", device.index, expected, showBeside(view, right.view), WRONG_POSITION);
+  world.failure!.expectedViews = [right.view];
 }
 
 /** Describes the schedule's last action, if it came after another replica's write, and all replicas ended without its effect. */
@@ -87,14 +99,10 @@ async function listViewsIfAlwaysKept(execution: ScheduleExecution): Promise<unkn
 /** Returns the final views of runs in which one replica makes all actions, if the last action is lost only with several writers. */
 async function listViewsOfOneReplica(execution: ScheduleExecution): Promise<unknown[] | undefined> {
   const { records } = execution.history;
-  const { device, step } = records.at(-1)!;
-  const onOneReplica = records.map(
-    (act): BaselineAction => ({ ...act, device, step: { ...act.step, region: step.region } }),
-  );
   const views: unknown[] = [];
   while (views.length < TRIALS[execution.devices.time.hadRandom ? "withRandom" : "plain"]) {
     const trial = views.length;
-    const alone = await runBriefly(execution, onOneReplica, trial);
+    const alone = await runBriefly(execution, moveToOneReplica(records), trial);
     if (!alone || !keepsLastAction(alone)) return undefined;
     const together = await runBriefly(execution, records, trial);
     const write = together && lastActionOf(together);

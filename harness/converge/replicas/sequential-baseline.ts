@@ -7,10 +7,17 @@ import { ScheduleExecution } from "./execution.ts";
 import { syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
 import type { ActionRecord } from "./history.ts";
 import { runWithReplicas } from "./run-schedule.ts";
+import type { RecordedChoice } from "./steps.ts";
 import type { ReplicaVirtualTime } from "./time.ts";
 
-/** An action to repeat. With `times`, its replica runs it that often before the next sync. */
-export type BaselineAction = ActionRecord & { times?: number };
+/** An action to repeat. With `times`, its replica runs it that often before the next sync. `picks` replaces its random arguments. */
+export type BaselineAction = ActionRecord & { times?: number; picks?: RecordedChoice[] };
+
+/** Lets the replica of the last action make all actions. */
+export function moveToOneReplica(records: readonly ActionRecord[]): BaselineAction[] {
+  const { device, step } = records.at(-1)!;
+  return records.map((act) => ({ ...act, device, step: { ...act.step, region: step.region } }));
+}
 
 export interface BaselineRun {
   /** The view on which all replicas agree after the last action. */
@@ -176,10 +183,9 @@ async function runSequentially(
   const hadSynced = (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer;
   if (profile?.initialData || hadSynced) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
-  for (const [turn, { step, choices, device, times = 1 }] of records.entries()) {
+  for (const [turn, { step, choices, device, times = 1, picks = choices.made }] of records.entries()) {
     const viewBefore = readView();
-    for (let left = times; left > 0; left--)
-      await execution.act({ ...step, picks: choices.made, beside: undefined }, choices);
+    for (let left = times; left > 0; left--) await execution.act({ ...step, picks, beside: undefined }, choices);
     assertIdle(
       minimisesElapsedTime
         ? await syncUntilViewsAgree(execution, devices.all[device.index]!, viewBefore)

@@ -30,6 +30,15 @@ test("a value that was overwritten during its sync must not return", async () =>
   expect((await search("apps/late-clock", { isSound: true }, PLAN)).status).toBe("passed");
 });
 
+test.each([
+  [{}, ["An item is inserted in the wrong place"]],
+  [{ raisesClock: true }, []],
+  [{ isSorted: true }, []],
+])("a list with %o has the defects %o", async (options, titles) => {
+  const { causes } = await search("apps/list", options, PLAN);
+  expect(causes.map((cause) => diagnose(cause).title)).toEqual(titles);
+});
+
 test("a wall clock is named, and the advised clock passes", async () => {
   const { causes } = await run({
     design: "number",
