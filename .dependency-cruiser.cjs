@@ -129,6 +129,16 @@ module.exports = {
       to: { path: "^harness/(races/(virtual|real|search)|service/host)/" },
     },
     {
+      // The user's programs start in sandbox/programs.ts. The other files here start only Holdfast's own processes and tools.
+      name: "only-launchers-start-processes",
+      severity: "error",
+      from: {
+        pathNot:
+          "^harness/(sandbox/|core/(supervisor/|(node-child|run-command|load-module)[.]ts)|test-redis/|commands/(module-probe|version)[.]ts|converge/(adapter/named-pipes|replicas/network-guard)[.]ts|service/host/preload/)",
+      },
+      to: { path: "^((node:)?child_process$|node_modules/execa/)", dependencyTypesNot: ["type-only"] },
+    },
+    {
       name: "checks-and-statistics-do-no-io",
       severity: "error",
       from: { path: "^harness/(lock/checks|statistics|verdict)/" },

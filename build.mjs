@@ -20,7 +20,7 @@ import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { bundleBrowserScripts } from "./build/browser-scripts.mjs";
-import { bundleForJest, writeCommonJs } from "./build/commonjs.mjs";
+import { bundleCommonJs, writeCommonJs } from "./build/commonjs.mjs";
 import { refuseDynamicCommonJs } from "./build/dynamic-imports.mjs";
 import { pruneTypes } from "./build/prune-types.mjs";
 import { sourceCommit } from "./build/source-commit.mjs";
@@ -61,6 +61,7 @@ const bundledPackages = new Set([
   "cluster-key-slot",
   "dns-packet",
   "dotenv",
+  "shell-quote",
 ]);
 
 /** What the package exports; vitest's own helper is for ES modules only, as vitest is. */
@@ -197,7 +198,7 @@ try {
   const types = flags.has("--types");
   const [exportsOf] = await Promise.all([bundle(esbuild, fresh), types ? declareTypes(fresh) : undefined]);
   await bundleBrowserScripts(esbuild, { root, outdir: fresh });
-  await bundleForJest(esbuild, { root, outdir: fresh });
+  await bundleCommonJs(esbuild, { root, outdir: fresh });
   for (const entry of alsoByRequire) {
     await writeCommonJs({ outdir: fresh, entry, names: exportsOf[`${entry}.ts`], types });
   }

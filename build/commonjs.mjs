@@ -2,16 +2,24 @@ import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-/** Jest has its own `require`, which cannot load ES modules. So `testRedis` also exists as real CommonJS. */
-export function bundleForJest(esbuild, { root, outdir }) {
+/** The files that must be real CommonJS, by their source. */
+const COMMON_JS = {
+  // Jest has its own `require`, which cannot load ES modules.
+  "harness/test-redis/test-redis.ts": "harness/test-redis/test-redis",
+  // The sandbox copies its guard, and preloads it into programs that may run on an older Node.
+  "harness/sandbox/guard/preload.ts": "harness/sandbox/guard",
+};
+
+export function bundleCommonJs(esbuild, { root, outdir }) {
   return esbuild.build({
     absWorkingDir: root,
-    entryPoints: ["harness/test-redis/test-redis.ts"],
-    outfile: join(outdir, "harness/test-redis/test-redis.cjs"),
+    entryPoints: Object.entries(COMMON_JS).map(([source, out]) => ({ in: source, out })),
+    outdir,
+    outExtension: { ".js": ".cjs" },
     bundle: true,
     platform: "node",
     format: "cjs",
-    target: "node20.19",
+    target: "node18",
     logLevel: "warning",
     define: { "import.meta.url": "moduleUrl" },
     banner: { js: '"use strict";\nconst moduleUrl = require("node:url").pathToFileURL(__filename).href;' },

@@ -2,6 +2,7 @@ import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
 import { commonOptions } from "../../harness/commands/config/common-options.ts";
 import { flagText, listOptionEnvVariableNames, type OptionMetadata } from "../../harness/core/config/option.ts";
+import { sandboxOptions } from "../../harness/sandbox/options.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 import { modesSection } from "./modes.ts";
 
@@ -28,7 +29,9 @@ function section(summary: string, command: Command, described: DescribedOptions)
   const words = positionals.map(({ name: word, required, many }) =>
     required ? `${word}${many ? "..." : ""}` : `[${word}${many ? "..." : ""}]`,
   );
-  const own = Object.entries(options).filter(([key]) => !(key in commonOptions) || !("config" in options));
+  const own = Object.entries(options).filter(
+    ([key]) => !(key in commonOptions || key in sandboxOptions) || !("config" in options),
+  );
   return [
     `## harness ${name}`,
     sentence(summary),
@@ -56,6 +59,8 @@ const common = (): string =>
     "## Common options",
     "These options apply to every command that runs a test. In a configuration file, common options go at the top level.",
     optionTable(Object.entries(commonOptions).map(optionRow)),
+    "The commands that run your code also take the options of the [sandbox](../configuration.md#the-sandbox).",
+    optionTable(Object.entries(sandboxOptions).map(optionRow)),
   ].join("\n\n");
 
 type Row = readonly [flag: string, description: string];

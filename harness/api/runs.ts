@@ -3,31 +3,24 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describeFailingStep } from "../../reports/summary/converge.ts";
-import { prepareAppRun } from "../commands/app/prepare.ts";
-import { appOptionTable } from "../commands/app/request.ts";
 import type { SERVICE_OPTIONS } from "../commands/app/virtual/read-options.ts";
 import { compareOptionTable, makeCompareRequest, makeInterleavedCompareRequest } from "../commands/compare/request.ts";
 import { compareStoredResults, runInterleavedComparison } from "../commands/compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
 import { commonOptions, type knownFindingsOptions } from "../commands/config/common-options.ts";
-import { recognizeAdapter } from "../commands/converge/recognize-adapter.ts";
-import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
-import { recordConvergeRun } from "../commands/converge/run.ts";
-import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
+import { userModulePath } from "../commands/converge/emit-test.ts";
 import type { CommandIo } from "../commands/io.ts";
-import { lockOptionTable, makeLockRequest } from "../commands/lock/request.ts";
-import { recordLockRun } from "../commands/lock/run.ts";
-import { makeMatrixRequest, matrixOptionTable, recordMatrixRun } from "../commands/matrix/matrix.ts";
 import { mergeResults, readMergeInputs } from "../commands/merge/merge.ts";
 import { resolveOutputOptions } from "../commands/request.ts";
-import { type RecordedRun, type RunRequest, reportRun } from "../commands/run.ts";
+import type { RecordedRun, RunRequest } from "../commands/run.ts";
+import { packCall } from "../commands/sandboxed/call.ts";
+import { type CommandCall, planCommandSandbox, planSandbox } from "../commands/sandboxed/plan.ts";
+import { runInSandbox } from "../commands/sandboxed/run.ts";
 import { type KnownCounterexample, storedSimulationSchema } from "../commands/simulation/counterexample.ts";
-import { prepareSimulations } from "../commands/simulation/prepare.ts";
-import { simulationOptionTable } from "../commands/simulation/request.ts";
 import { crdtOfCounterexample } from "../commands/workloads.ts";
 import type { convergeOptions } from "../converge/options.ts";
 import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
-import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
+import type { RunReplayOptions } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
 import { listRegionIds } from "../converge/world/region.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
@@ -45,11 +38,16 @@ import type { MatrixResult } from "../results/matrix-schema.ts";
 import type { Result } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { serializeResult } from "../results/store.ts";
+import { sandboxOptions } from "../sandbox/options.ts";
 import { type CodeSection, givenOptions, type RunOptions, resolveCall, whatThisIs } from "./code-options.ts";
 import { runFolder, storedIn } from "./run-folder.ts";
+import type { ApiTask } from "./sandboxed/entry.ts";
+import { API_WORK, type ApiWork, recordAndReport, replayReplicas, type StoredResult } from "./work.ts";
+
+type SandboxOptions = CodeSection<typeof sandboxOptions>;
 
 /** The options of a command whose findings can be accepted. */
-interface GatedRunOptions extends RunOptions, CodeSection<typeof knownFindingsOptions> {}
+interface GatedRunOptions extends RunOptions, SandboxOptions, CodeSection<typeof knownFindingsOptions> {}
 
 /** The options of `harness lock`. */
 export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lockOptions> {}
@@ -60,8 +58,7 @@ export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lock
  * Rejects with a `UsageError` if an option is wrong, and with an `UnavailableError` if something is missing, such as Redis.
  */
 export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
-  const { options, context, io } = await resolveCall("runLock", ["lock"], lockOptionTable, given);
-  return await runFromCode(recordLockRun, await makeLockRequest(options, context), io);
+  return await callWork("lock", "runLock", [], given, undefined);
 }
 
 /** The options of `harness converge`. */
@@ -73,8 +70,7 @@ export interface ConvergeRunOptions extends GatedRunOptions, CodeSection<typeof 
  * `UnavailableError` if something is missing.
  */
 export async function converge(given: ConvergeRunOptions = {}): Promise<ConvergeResult> {
-  const { options, context, io } = await resolveCall("converge", ["converge"], convergeOptionTable, given);
-  return await runFromCode(recordConvergeRun, await makeConvergeRequest(options, context), io);
+  return await callWork("converge", "converge", [], given, undefined);
 }
 
 /** The options of `harness explore`. */
@@ -113,8 +109,7 @@ export async function explore(
   givenOptions(given, "explore");
   if ("simulation" in given) return await exploreSimulation(given);
   const { schedule, defect, ...rest } = given;
-  const { options, context, io } = await resolveCall("explore", ["explore"], exploreOptionTable, rest);
-  return await runFromCode(recordExploreRun, await makeExploreRequest(options, context, { schedule, defect }), io);
+  return await callWork("lockSearch", "explore", [], rest, { schedule, defect });
 }
 
 async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOptions) {
@@ -125,25 +120,45 @@ async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOpt
     throw new UsageError(`explore: simulation must be a file path, but got ${whatThisIs(simulation)}.`, {
       code: "BAD_VALUE",
     });
-  const words = ["explore", ...named.filter((one) => typeof one === "string")] as const;
-  const { options, context, io } = await resolveCall("explore", words, simulationOptionTable, rest);
-  const { request, record } = await prepareSimulations(named, options, context, counterexample);
-  return await runFromCode(() => record(io), request, io);
+  const paths = named.filter((one) => typeof one === "string");
+  const storedApp = named.find((one) => typeof one !== "string")?.app;
+  return await callWork("simulations", "explore", paths, rest, { named, counterexample }, storedApp);
 }
 
-/** Records a run, makes its reports, and returns its result. */
+/** Does the work of a function, in a sandbox if it loads the user's code. */
+async function callWork<Made extends Result, Name extends keyof typeof API_WORK>(
+  name: Name,
+  caller: string,
+  positionals: readonly string[],
+  given: RunOptions,
+  extra: Parameters<(typeof API_WORK)[Name]["run"]>[3],
+  storedApp?: CommandCall["storedApp"],
+): Promise<Made> {
+  const { command, table, run }: ApiWork = API_WORK[name];
+  const words = name === "app" ? ["--", ...positionals] : positionals;
+  const { options, context, io } = await resolveCall(caller, [command, ...words], table, given);
+  const call = { name: command, options, positionals, context, storedApp };
+  const work = await planCommandSandbox(call);
+  const task: ApiTask = { work: name, call: packCall(call), extra };
+  const { result, folder } = work
+    ? await runInSandbox<StoredResult>(SANDBOX_ENTRY, task, work, io)
+    : await run(options, context, io, extra);
+  return storedIn(result as Made, folder);
+}
+
+const SANDBOX_ENTRY = "harness/api/sandboxed/entry.js";
+
 async function runFromCode<Request extends RunRequest, Made extends Result>(
   record: (request: Request, io: CommandIo) => Promise<RecordedRun<Made>>,
   request: Request,
   io: CommandIo,
 ): Promise<Made> {
-  const recorded = await record(request, io);
-  await reportRun(recorded, { ...request, json: false }, io);
-  return storedIn(recorded.result, recorded.folder.path);
+  const { result, folder } = await recordAndReport(record, request, io);
+  return storedIn(result, folder);
 }
 
 /** The options of `harness matrix`. */
-export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixOptions> {
+export interface MatrixRunOptions extends RunOptions, SandboxOptions, CodeSection<typeof matrixOptions> {
   /** The redis-server or valkey-server to start. Default: on PATH, or a private copy. */
   readonly redisBin?: string | undefined;
 }
@@ -154,8 +169,7 @@ export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixO
  * start.
  */
 export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
-  const { options, context, io } = await resolveCall("runMatrix", ["matrix"], matrixOptionTable, given);
-  return await runFromCode(recordMatrixRun, await makeMatrixRequest(options, context), io);
+  return await callWork("matrix", "runMatrix", [], given, undefined);
 }
 
 /** The options of `harness app`. */
@@ -202,9 +216,7 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
       { code: "BAD_VALUE" },
     );
   }
-  const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appOptionTable, rest);
-  const { request, record } = await prepareAppRun(options, command, context);
-  return await runFromCode(() => record(io), request, io);
+  return await callWork("app", "runApp", command, rest, command);
 }
 
 /**
@@ -305,7 +317,7 @@ export interface Replayed {
   message?: string;
 }
 
-export interface ReplayOptions extends RunReplayOptions {
+export interface ReplayOptions extends RunReplayOptions, SandboxOptions {
   /** The folder for relative paths. Default: the working directory. */
   cwd?: string;
 }
@@ -321,10 +333,12 @@ export async function replay(
   given: ReplayOptions = {},
 ): Promise<Replayed> {
   const { cwd } = givenOptions(given, "replay");
-  const { cwd: _, ...options } = given;
+  const { threads, stepDeadlineMs, ...rest } = given;
   const { stored, path } = read(counterexample, cwd);
-  const crdt = await recognizeAdapter(crdtOfCounterexample(stored.crdt, path, cwd));
-  const outcome = await runReplay(crdt, stored, options);
+  const task = { crdt: crdtOfCounterexample(stored.crdt, path, cwd), stored, options: { threads, stepDeadlineMs } };
+  const { options, context, io } = await resolveCall("replay", ["replay"], sandboxOptions, rest);
+  const work = userModulePath(task.crdt) && planSandbox({ name: "replay", options, positionals: [], context });
+  const outcome = work ? await runInSandbox<Counterexample>(SANDBOX_ENTRY, task, work, io) : await replayReplicas(task);
   return outcome.oracle === ""
     ? { failure: undefined }
     : { failure: outcome, message: describeFailingStep(outcome, listRegionIds(stored.crdt)) };

@@ -1,5 +1,6 @@
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
+import { packCall } from "../commands/sandboxed/call.ts";
 import { canRedrawProgressLine, createProgressDisplay, usesColour } from "../commands/terminal.ts";
 import { nearestName } from "../core/config/nearest.ts";
 import {
@@ -70,7 +71,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
       exit: (code) => process.exit(code),
     });
     try {
-      const code = await command.run(input, {
+      const code = await runCommand(command, input, {
         stdout: streams.stdout,
         stderr: (text) => {
           progress.end();
@@ -102,6 +103,17 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   } catch (error) {
     return await report(error);
   }
+}
+
+/** Runs a command, in a sandbox if it loads the user's code. */
+async function runCommand(command: Command, input: CommandInput<OptionTable>, io: CommandIo): Promise<number> {
+  if (!("sandbox" in command.options)) return await command.run(input, io);
+  const { options, positionals, file } = input;
+  const call = { name: command.name, options, positionals, context: { cwd: io.cwd, file } };
+  const work = await (await import("../commands/sandboxed/plan.ts")).planCommandSandbox(call);
+  if (!work) return await command.run(input, io);
+  const { runInSandbox } = await import("../commands/sandboxed/run.ts");
+  return await runInSandbox("harness/cli/sandboxed/entry.js", packCall(call), work, io);
 }
 
 /** The version, or the completion of a word. Undefined: the command line asks for neither. */

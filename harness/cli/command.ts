@@ -46,7 +46,7 @@ export interface Command<Table extends OptionTable = OptionTable> {
 export interface CommandInput<Table extends OptionTable> {
   options: ResolvedOptions<Table>;
   positionals: readonly string[];
-  file: ConfigFile | undefined;
+  file: Pick<ConfigFile, "path"> | undefined;
 }
 
 /** Gives a command the types of its options. */

@@ -11,6 +11,7 @@ import { unlessAborted } from "../core/waiting.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Result } from "../results/result-schema.ts";
 import { serializeResult, writeAtomically } from "../results/store.ts";
+import { outside } from "../sandbox/current.ts";
 import type { CommandIo } from "./io.ts";
 import { whyNotLoadable } from "./module-probe.ts";
 import { parseWorkloadText } from "./workloads.ts";
@@ -26,8 +27,11 @@ export interface NamedReporter {
  * @param folder the folder for relative paths
  */
 export async function loadReporters(names: readonly string[], folder: string): Promise<NamedReporter[]> {
+  await outside.call?.("loadReporters", names, folder);
   const loaded: NamedReporter[] = [];
-  for (const name of new Set(names)) loaded.push({ name, reporter: await loadReporter(name, folder) });
+  // In a sandbox, only the live updates of report.html run in this process.
+  for (const name of new Set(names))
+    loaded.push({ name, reporter: outside.call ? (findReporter(name) ?? {}) : await loadReporter(name, folder) });
   return loaded;
 }
 
@@ -40,8 +44,20 @@ interface ReportOptions {
   io: CommandIo;
 }
 
+/** What a sandbox sends to the process outside, which has loaded the reporters. */
+export interface ReportOrder extends Pick<ReportOptions, "folder" | "json"> {
+  names: string[];
+}
+
+const toOrder = ({ reporters, folder, json }: ReportOptions): ReportOrder => ({
+  names: reporters.map(({ name }) => name),
+  folder,
+  json,
+});
+
 /** Tells every reporter that a run begins, and does not wait for them. If a reporter fails, it prints a message. */
 export function notifyRunBegin(begin: RunBegin, options: ReportOptions): void {
+  if (outside.call) return void outside.call("notifyRunBegin", begin, toOrder(options));
   const { reporters, folder, json, io } = options;
   for (const { name, reporter } of reporters) {
     if (!reporter.onBegin) continue;
@@ -63,6 +79,7 @@ export const REPORT_FAILED_EXIT_CODE = 69;
  * @returns whether all of them were made
  */
 export async function runReporters(result: Result, options: ReportOptions): Promise<boolean> {
+  if (outside.call) return await outside.call("runReporters", result, toOrder(options));
   const { reporters, folder, json, io } = options;
   if (json) io.stdout(serializeResult(result));
   const written: string[] = [];

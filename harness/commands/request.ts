@@ -1,9 +1,8 @@
-import { accessSync, constants, existsSync, statSync } from "node:fs";
-import { dirname } from "node:path";
 import type { OptionTable, OptionValues, ResolvedOptions } from "../core/config/option.ts";
 import { replayCommand } from "../core/config/rerun-command.ts";
-import { UsageError } from "../core/errors.ts";
 import { redactSecretsIn } from "../core/secrets.ts";
+import { refuseUnwritableFolder } from "../results/out-folder.ts";
+import { outside } from "../sandbox/current.ts";
 import type { commonOptions } from "./config/common-options.ts";
 import { baseFolderOfOption, type ConfigFile, resolveOptionPath } from "./config/config-file.ts";
 import { loadKnownFindings } from "./known/option.ts";
@@ -15,7 +14,7 @@ export interface CommandRequestContext {
   cwd: string;
   /** The command line without node and script. */
   argv: readonly string[];
-  file: ConfigFile | undefined;
+  file: Pick<ConfigFile, "path"> | undefined;
 }
 
 /** The validated options that all commands share. */
@@ -61,40 +60,12 @@ export async function resolveOutputOptions(
 ): Promise<RunRequest> {
   const { out, reporter, json } = values as OptionValues<typeof commonOptions>;
   const outFolder = resolveOptionPath(out, origins.out, context);
-  refuseUnwritable(outFolder);
+  // A sandbox is opened only after this check has passed outside, where the folder is real.
+  if (!outside.call) refuseUnwritableFolder(outFolder);
   return {
     argv: redactSecretsIn(context.argv),
     outFolder,
     reporters: await loadReporters(reporter, baseFolderOfOption(origins.reporter, context)),
     json,
   };
-}
-
-/** Refuses a results folder that could not be made or written to. Makes nothing. */
-function refuseUnwritable(folder: string): void {
-  const nearest = nearestExisting(folder);
-  if (!statSync(nearest).isDirectory()) {
-    throw new UsageError(`--out ${folder}: ${nearest} is a file, not a folder.`, { code: "UNWRITABLE_OUT" });
-  }
-  try {
-    accessSync(nearest, constants.W_OK | constants.X_OK);
-  } catch (error) {
-    throw new UsageError(
-      `--out ${folder}: ${nearest} cannot be written to${whose(nearest)}. Choose a writable folder.`,
-      {
-        code: "UNWRITABLE_OUT",
-        cause: error,
-      },
-    );
-  }
-}
-
-/** Describes an ownership mismatch for the "cannot be written to" error. Uses numeric ids, because containers often lack user names. */
-function whose(folder: string): string {
-  const [owner, self] = [statSync(folder).uid, process.getuid?.()];
-  return self === undefined || owner === self ? "" : `: it belongs to user ${owner}, and this process is user ${self}`;
-}
-
-function nearestExisting(path: string): string {
-  return existsSync(path) || dirname(path) === path ? path : nearestExisting(dirname(path));
 }

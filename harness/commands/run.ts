@@ -13,6 +13,7 @@ import { type AcceptedFinding, appliesTo, applyAcceptedFindings } from "../resul
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, GITIGNORE_FILE, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
+import { commandPid } from "../sandbox/current.ts";
 import type { CommandIo } from "./io.ts";
 import {
   type NamedReporter,
@@ -157,7 +158,7 @@ export class Run<Kind extends Result["kind"]> {
 
   /** Lazily starts the supervisor, which cleans up the run's processes even after a crash. */
   supervisor(): Promise<Supervisor> {
-    const runId = `${this.#options.kind}-${process.pid}-${this.startedAt.getTime().toString(36)}`;
+    const runId = `${this.#options.kind}-${commandPid()}-${this.startedAt.getTime().toString(36)}`;
     this.#supervisor ??= startSupervisor({ runId });
     return this.#supervisor;
   }

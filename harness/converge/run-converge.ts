@@ -299,9 +299,9 @@ function isInterruption(error: unknown, signal: AbortSignal | undefined): boolea
 
 export interface RunReplayOptions {
   /** 1 (default) replays in a worker thread. 0 replays in the caller's thread, where a hung step cannot be interrupted. */
-  threads?: 0 | 1;
+  threads?: 0 | 1 | undefined;
   /** The timeout after which a step counts as hung. Default: 5 s. */
-  stepDeadlineMs?: number;
+  stepDeadlineMs?: number | undefined;
 }
 
 /**

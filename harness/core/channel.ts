@@ -145,7 +145,6 @@ function sentError(thrown: unknown): SentError {
 
 function receivedError({ message, code, exitCode, ...rest }: SentError): Error {
   if (code === undefined || exitCode === undefined) return Object.assign(new Error(message), { code }, rest);
-  const Kind: typeof HarnessError =
-    [UsageError, UnavailableError].find(({ name }) => name === rest.name) ?? HarnessError;
+  const Kind: typeof HarnessError = exitCode === 64 ? UsageError : exitCode === 69 ? UnavailableError : HarnessError;
   return Object.assign(new Kind(message, { code, exitCode }), rest);
 }

@@ -118,7 +118,7 @@ export function includeNpmScripts(commands: readonly string[], cwd: string): str
 export const splitWords = (line: string): string[] => line.split(/[\s=;&|<>()'"`]+/).filter(Boolean);
 
 /** The project's ancestor folders: up to the repository root or, outside a repository, those that contain a package.json. */
-function listFoldersAbove(cwd: string): string[] {
+export function listFoldersAbove(cwd: string): string[] {
   const folders = [cwd];
   while (!existsSync(join(folders.at(-1)!, ".git"))) {
     const above = dirname(folders.at(-1)!);

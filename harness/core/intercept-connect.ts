@@ -10,18 +10,29 @@ export interface ConnectDestination {
 
 /** What to do with a connection: override its options, or fail it asynchronously. Undefined leaves it unchanged. */
 export type ConnectOverride =
-  | { to?: Partial<TcpSocketConnectOpts>; afterConnectCall?(): void }
+  | {
+      to?: Partial<TcpSocketConnectOpts>;
+      afterConnectCall?(): void;
+      /** True if the socket is not real, so that no further interceptor needs to see it. */
+      isSimulated?: true;
+    }
   | { refuse(): Error }
   | undefined;
 export type ConnectInterceptor = (socket: Socket, destination: ConnectDestination) => ConnectOverride;
 
+// The sandbox's guard has its own copy of this module, so the state is kept on the prototype.
+const INTERCEPTORS = Symbol.for("holdfast.connect-interceptors");
+const ORIGINAL = Symbol.for("holdfast.connect-original");
+
+/** Node's own `connect`, which no interceptor sees. */
+export const findOriginalConnect = (prototype: Socket): Socket["connect"] =>
+  Reflect.get(prototype, ORIGINAL) ?? prototype.connect;
+
 /**
  * Passes each new connection of this process to the interceptor, until the returned function is called. All interceptors share one patch of
  * `Socket.connect`. The latest runs first, so the guard, which loads first, checks the final address.
- * This function is serialized into the guard's preload file, so it must not use anything else from this module.
  */
 export function interceptConnect(prototype: Socket, interceptor: ConnectInterceptor): () => void {
-  const INTERCEPTORS = Symbol.for("holdfast.connect-interceptors");
   const interceptors: ConnectInterceptor[] = Reflect.get(prototype, INTERCEPTORS) ?? [];
   interceptors.unshift(interceptor);
   const remove = () =>
@@ -36,6 +47,7 @@ export function interceptConnect(prototype: Socket, interceptor: ConnectIntercep
   }
 
   const { connect } = prototype;
+  Object.defineProperty(prototype, ORIGINAL, { value: connect });
   prototype.connect = function (this: Socket, ...given: unknown[]) {
     let args = given;
     const callbacks: (() => void)[] = [];
@@ -54,6 +66,7 @@ export function interceptConnect(prototype: Socket, interceptor: ConnectIntercep
           { ...destination, path: undefined, ...diversion.to },
           args.flat().find((arg) => typeof arg === "function"),
         ];
+      if (diversion.isSimulated) break;
     }
     Reflect.apply(connect, this, args);
     for (const callback of callbacks) callback();

@@ -12,6 +12,7 @@ import {
 } from "../core/config/option.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
+import { sandboxOptions } from "../sandbox/options.ts";
 import { GUARANTEES } from "../service/plan.ts";
 import { DEFAULT_FAULTS } from "./situations.ts";
 
@@ -63,20 +64,8 @@ export const appOptions = {
     summary:
       "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. PostgreSQL addresses in the environment and in .env files are redirected to it",
   }),
-  network: option({
-    group: PROGRAM_HELP_GROUP,
-    type: oneOf("host", "private"),
-    default: "private",
-    summary:
-      "private: localhost:5432 and localhost:6379 are the run's own servers, and outside hosts are stubbed. host: your program's outside calls are real",
-  }),
-  allowPort: listOption({
-    group: PROGRAM_HELP_GROUP,
-    type: { ...integerParser({ max: 65_535 }), argument: "PORT" },
-    examples: ["27017"],
-    summary:
-      "Let the program in its private network reach this port of localhost, such as a test MongoDB or MySQL. Holdfast neither restores nor compares that server's data",
-  }),
+  network: sandboxOptions.network,
+  allowPort: sandboxOptions.allowPort,
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
     group: PROGRAM_HELP_GROUP,

@@ -108,7 +108,9 @@ export function listSkippedTests(values: Options, plan: AppPlan, isVirtual: bool
   const unstepped = situations.flatMap(({ fault, runs, whyNotStepped }) =>
     whyNotStepped ? `${fault}${runs.length > 0 ? " at every step" : ""} (${whyNotStepped})` : [],
   );
-  const stores = (plan.allowedPorts ?? []).map((port) => `${UNSEEN_STORES[port] ?? "the server"} on port ${port}`);
+  const stores = (plan.allowedPorts ?? []).map((port) =>
+    typeof port === "string" ? `the server at ${port}` : `${UNSEEN_STORES[port] ?? "the server"} on port ${port}`,
+  );
   return [
     stores.length > 0 &&
       effects?.in !== "command" &&

@@ -4,16 +4,16 @@ import { delimiter, dirname, join } from "node:path";
 import { registerEnvFileSecrets } from "../core/env-files.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactSecrets, registerSecret } from "../core/secrets.ts";
-import { killUserPrograms, type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
-import { isInPrivateNetwork } from "../sandbox/namespaces.ts";
-import { openConnectionGuard } from "../sandbox/servers/guard.ts";
+import { killUserPrograms, type Supervisor } from "../core/supervisor/parent.ts";
+import { isInPrivateNetwork } from "../sandbox/current.ts";
+import { spawnUserProgram } from "../sandbox/programs.ts";
 import {
   assertAddressesRedirectable,
   findDatabaseScheme,
   findUserServerAddresses,
   redirectAddressesToTestServers,
 } from "../sandbox/servers/own-servers.ts";
-import { warnOfUnisolatedPrograms } from "../sandbox/servers/unguarded.ts";
+import { watchUserServers } from "../sandbox/servers/watch.ts";
 import { POSTGRES_PORT } from "./address.ts";
 import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
@@ -57,25 +57,17 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   const stop = new AbortController();
   const fail = (error: Error) => stop.abort(error);
   const signal = AbortSignal.any([stop.signal, ...(options.signal ? [options.signal] : [])]);
-  const unguarded = warnOfUnisolatedPrograms(project);
-  if (unguarded) process.stderr.write(`${unguarded}\n`);
-  const guard = openConnectionGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
+  const guard = watchUserServers({ cwd, kinds: ["postgres", "redis"], addresses, onRefusal: fail });
   const scheme = findDatabaseScheme(addresses);
-  const gateway = await openGateway(
-    folder,
-    { scheme, rewrite, fail, isSetup: true, onListen: guard.allow },
-    environment,
-  );
+  const gateway = await openGateway(folder, { scheme, rewrite, fail, isSetup: true }, environment);
   registerSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
-  guard.allow(redis.address);
   try {
     if (isInPrivateNetwork()) await gateway.listen((client) => gateway.server.accept(client), POSTGRES_PORT);
     const env = {
       ...gateway.environment,
       ...redirectAddressesToTestServers(addresses, { postgres: gateway.address, redis: redis.address }),
       ...gateway.variables,
-      ...guard.variables,
       PATH: [join(findProject(file), "node_modules", ".bin"), process.env.PATH].join(delimiter),
     };
     signal.throwIfAborted();

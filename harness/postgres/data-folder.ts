@@ -7,7 +7,8 @@ import { cacheFolder } from "../core/folders.ts";
 import { type CommandOptions, runCommand } from "../core/run-command.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { tryOr } from "../core/try-or.ts";
-import { ADMIN_DATABASE, MAIN_DATABASE, SUPERUSER } from "./address.ts";
+import { allowRunServer } from "../sandbox/current.ts";
+import { ADMIN_DATABASE, MAIN_DATABASE, SUPERUSER, socketIn } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
 
 /** The PostgreSQL binaries, with the environment and user with which to run them. */
@@ -86,6 +87,7 @@ export function makeServerFolder({ user }: PostgresRuntime, supervisor: Supervis
   const hasRoom = space !== undefined && space.bavail * space.bsize >= MIN_FREE_BYTES;
   const folder = makeSupervisedTempFolder(supervisor, hasRoom ? MEMORY : undefined);
   if (user) chownSync(folder, user.uid, user.gid);
+  allowRunServer(socketIn(folder));
   return folder;
 }
 

@@ -6,6 +6,7 @@ import { requirePosixSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { type FindSystem, type InstallationSource, onPath, thisMachine } from "../redis/find-system.ts";
 import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../redis/private-copy.ts";
+import { outside } from "../sandbox/current.ts";
 
 const OLDEST_MAJOR = 14;
 /** Debian keeps the programs of each version here, and not on PATH. */
@@ -47,6 +48,7 @@ export async function findPostgres(options: FindPostgresOptions = {}): Promise<P
   const tried: string[] = [];
   const installed = await findInstalledPostgres({ ...options, system, cache }, tried);
   if (installed) return installed;
+  if (outside.call) return await outside.call("findPostgres");
   let problem = "only on Debian and Ubuntu";
   if (hasApt(system)) {
     onProgress?.(

@@ -5,7 +5,7 @@ import net from "node:net";
 import { join } from "node:path";
 import { type TlsTermination, terminateTls } from "../core/tls/terminate.ts";
 import { type ByteConnection, type ConnectionAcceptor, pipe, wrapSocketAsByteConnection } from "../core/wire.ts";
-import { isInPrivateNetwork } from "../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../sandbox/current.ts";
 import type { TestServerAddress } from "../sandbox/servers/addresses.ts";
 import { makeEnvironment } from "./address.ts";
 import { type PlainOptions, PlainServer } from "./plain-server.ts";
@@ -22,8 +22,6 @@ type AcceptFrom = (client: ByteConnection, clientPort: number) => ByteConnection
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
   /** The URL scheme for DATABASE_URL, such as `postgresql+asyncpg`. */
   scheme?: string | undefined;
-  /** Called for each port on which the gateway starts listening. */
-  onListen?(address: { host: string; port: number }): void;
 }
 
 /** A password-protected TCP port through which real processes reach the private PostgreSQL server, with or without TLS. */
@@ -65,7 +63,6 @@ export async function openGateway(
     listeners.push(listener);
     await once(listener.listen(wantedPort, LOOPBACK), "listening");
     const { port } = listener.address() as net.AddressInfo;
-    options.onListen?.({ host: LOOPBACK, port });
     return port;
   }
 

@@ -1,9 +1,11 @@
 // Node's original functions, saved before the simulation replaces them, so that Holdfast can still reach the real PostgreSQL.
+
 import fs from "node:fs";
 import net from "node:net";
+import { findOriginalConnect } from "../core/intercept-connect.ts";
 
 const { Socket } = net;
-const { connect } = Socket.prototype;
+const connect = findOriginalConnect(Socket.prototype);
 
 export const real = {
   connect: (path: string): net.Socket => Reflect.apply(connect, new Socket(), [{ path }]),

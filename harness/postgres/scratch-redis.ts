@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import type { RedisServer } from "../redis/server.ts";
-import { isInPrivateNetwork } from "../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../sandbox/current.ts";
 import type { TestServerAddress } from "../sandbox/servers/addresses.ts";
 
 const LOOPBACK = "127.0.0.1";

@@ -14,6 +14,7 @@ import { basename, dirname, join } from "node:path";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { outside } from "../sandbox/current.ts";
 import { type FindSystem, type RedisInstallation, thisMachine } from "./find-system.ts";
 import { createApt, hasApt } from "./private-copy.ts";
 
@@ -179,6 +180,7 @@ async function privateCopy({
   const folder = join(cache, "faketime", system.architecture);
   const earlier = libraryIn(folder);
   if (earlier !== undefined) return earlier;
+  if (outside.call) return await outside.call("findFaketime");
   if (!hasApt(system)) throw new Error("it is not installed, and can be fetched only on Debian and Ubuntu");
   onProgress?.(`libfaketime is not installed: downloading a copy into ${cache} (first run only)`);
   const fresh = `${folder}.making-${process.pid}`;

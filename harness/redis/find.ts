@@ -3,6 +3,7 @@ import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import { requirePosixSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { isInPrivateNetwork, outside } from "../sandbox/current.ts";
 import { findContainer } from "./container.ts";
 import {
   type FindSystem,
@@ -46,6 +47,14 @@ export async function findRedis(options: FindRedisOptions = {}): Promise<RedisIn
   const tried: string[] = [];
   const installed = await findInstalledRedis(options, tried);
   if (installed) return installed;
+  if (outside.call) {
+    const found = await outside.call<RedisInstallation>("findRedis");
+    if (!found.container || !isInPrivateNetwork()) return found;
+    throw new UnavailableError(
+      "No Redis is installed, and a private network cannot reach one in a container. Install Redis, or add --runtime docker or --network host.",
+      { code: "NO_REDIS" },
+    );
+  }
 
   const copy: PrivateCopyOptions = { system, cache: options.cache ?? cacheFolder(system.env), onProgress, supervisor };
   if (hasApt(system)) {

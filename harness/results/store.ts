@@ -183,6 +183,9 @@ interface LatestLink {
 
 const RUN_ID = /^[a-z]+-\d{8}T\d{6}Z-[\da-f]{6}$/;
 
+/** Whether this entry of a results folder is a run, or the link to one. */
+export const isRunEntry = (name: string): boolean => name === "latest" || RUN_ID.test(name);
+
 /** Manages the `latest` symlink. Failures are ignored, because runs do not depend on the link. */
 function pointLatestTo(out: string, id: string): LatestLink {
   const link = join(out, "latest");

@@ -1,94 +1,48 @@
-// A private network is a network namespace of Linux that has only its own loopback device. Nothing in it can reach an address outside.
+// Finds the command that starts a program in Linux namespaces of its own, or says why this system has none.
+import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { UnavailableError } from "../core/errors.ts";
-import { runCommand } from "../core/run-command.ts";
-import { SENDMAIL_SCRIPT, USUAL_SENDMAIL_PATHS } from "./sendmail.ts";
 
-/** The loopback address of a private network's name server, and of the default stubs to which it resolves every name. */
-export const STUB_ADDRESS = "127.78.0.1";
+/** Returns the words that run a setup script as the owner of new namespaces, and then the program that follows them. */
+export type NamespaceLauncher = (setup: string) => string[];
 
-let isInside = false;
-
-/** Whether this process runs in a private network. There, every port is free, and only the run can reach it. */
-export const isInPrivateNetwork = (): boolean => isInside;
-
-/** Marks this process as running in a private network. Call it only in a process started by `findNamespaceLauncher`'s command. */
-export function markProcessAsInPrivateNetwork(): void {
-  isInside = true;
-}
-
-/**
- * The namespace setup script. It enables loopback, and mounts over common database Unix sockets and `sendmail`, which a
- * network namespace does not isolate. Where it can, it also lets the run answer DNS queries and serve stubs on ports such as 443.
- */
-const PREPARE = `(
-  set -e
-  PATH=$PATH:/usr/sbin:/sbin
-  ip link set lo up
-  for path in /run/postgresql /run/pgbouncer /run/redis* /run/valkey* /run/keydb* /var/run/postgresql /var/run/redis*; do
-    if [ -d "$path" ]; then mount -n -t tmpfs none "$path"; fi
-  done
-  for path in /tmp/.s.PGSQL.* /tmp/redis* /tmp/valkey* /run/redis* /run/valkey*; do
-    if [ -S "$path" ]; then mount -n --bind /dev/null "$path"; fi
-  done
-  { echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start; } 2> /dev/null || true
-  if resolver=$(mktemp 2> /dev/null); then
-    echo "nameserver ${STUB_ADDRESS}" > "$resolver"
-    chmod 644 "$resolver"
-    mount -n --bind "$resolver" /etc/resolv.conf 2> /dev/null || true
-    rm "$resolver"
-  fi
-  for path in ${USUAL_SENDMAIL_PATHS.join(" ")}; do
-    if [ -f "$path" ] && script=$(mktemp); then
-      printf %s '${SENDMAIL_SCRIPT}' > "$script"
-      chmod 755 "$script"
-      mount -n --bind "$script" "$path"
-      rm "$script"
-    fi
-  done
-)
-[ $? = 0 ] && exec "$@"`;
-
-const ENTER = ["--net", "--mount", "sh", "-c", PREPARE, "sh"];
-/** Drops the user namespace's capabilities, which are needed only to set up the network and mounts. */
+/** Drops the user namespace's capabilities, which only the setup needs. */
 const WITHOUT_CAPABILITIES = ["setpriv", "--ambient-caps=-all", "--inh-caps=-all"];
 const NOBODY = 65_534;
 
-function listLaunchers(): string[][] {
-  const asUser = (...mapping: string[]) => [
-    "unshare",
-    "--user",
-    ...mapping,
-    "--keep-caps",
-    ...ENTER,
-    ...WITHOUT_CAPABILITIES,
+function listLaunchers(hasPrivateNetwork: boolean): NamespaceLauncher[] {
+  const enter = (setup: string) => [
+    ...(hasPrivateNetwork ? ["--net"] : []),
+    ...[
+      "--mount",
+      "sh",
+      "-c",
+      `(set -e; PATH=$PATH:/usr/sbin:/sbin\n${setup}\n)\n[ $? = 0 ] && cd "$PWD" && exec "$@"`,
+      "sh",
+    ],
   ];
+  const asUser =
+    (...mapping: string[]): NamespaceLauncher =>
+    (setup) => ["unshare", "--user", ...mapping, "--keep-caps", ...enter(setup), ...WITHOUT_CAPABILITIES];
   if (process.getuid?.() !== 0) return [asUser("--map-current-user")];
   // Root in a container may need a user namespace too. Map root to `nobody` there, because PostgreSQL refuses to run as root.
-  return [["unshare", ...ENTER], asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)];
+  return [(setup) => ["unshare", ...enter(setup)], asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)];
 }
 
-/**
- * Returns the command prefix that runs a program in a new network namespace.
- * @throws UnavailableError with the reason, if this system forbids that
- */
-export async function findNamespaceLauncher(): Promise<string[]> {
-  let reason = "It needs the namespaces of Linux.";
-  for (const launcher of process.platform === "linux" ? listLaunchers() : []) {
-    const failure = await tryLauncher(launcher);
-    if (failure === undefined) return launcher;
+/** Returns a launcher that works on this system. Otherwise returns the reason, with the next step. */
+export function findNamespaceLauncher(hasPrivateNetwork = true): NamespaceLauncher | string {
+  let reason = "Only Linux has namespaces.";
+  const trial = `${hasPrivateNetwork ? "ip link set lo up\n" : ""}mount -n -o remount,bind,ro /`;
+  for (const launcher of process.platform === "linux" ? listLaunchers(hasPrivateNetwork) : []) {
+    const [file, ...args] = launcher(trial);
+    const { status, stderr, error } = spawnSync(file!, [...args, "true"], {
+      env: { ...process.env, LC_ALL: "C" },
+      encoding: "utf8",
+    });
+    if (status === 0) return launcher;
+    const failure = error?.message ?? (stderr.trim().split("\n")[0] || `${file} exited with ${status}`);
     reason = `${failure}. ${explainNamespaceFailure(failure)}`;
   }
-  throw new UnavailableError(
-    `Holdfast cannot create a private network on this system. ${reason} With --network host, the run uses this machine's network, and only Node processes are prevented from reaching your own Redis and PostgreSQL.`,
-    { code: "NO_PRIVATE_NETWORK" },
-  );
-}
-
-/** Tests a namespace launcher. Returns its error message, or undefined on success. */
-async function tryLauncher([file, ...args]: readonly string[]): Promise<string | undefined> {
-  const { exitCode, stderr } = await runCommand(file!, [...args, "true"], { env: { ...process.env, LC_ALL: "C" } });
-  return exitCode === 0 ? undefined : stderr.trim().split("\n")[0] || `${file} exited with ${exitCode}`;
+  return reason;
 }
 
 const readSystemFile = (path: string): string | undefined =>

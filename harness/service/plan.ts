@@ -129,8 +129,11 @@ export const appPlanSchema = z.object({
   situations: z.array(plannedSituationSchema).optional(),
   /** Whether every outside host has a stub. Absent in other modes. */
   hasStubs: z.boolean().optional(),
-  /** The ports of localhost that the program may reach from its private network. Absent if there are none. */
-  allowedPorts: z.array(z.int()).readonly().optional(),
+  /** The ports of localhost and the Unix sockets that the program may reach. Absent if there are none. */
+  allowedPorts: z
+    .array(z.union([z.int(), z.string()]))
+    .readonly()
+    .optional(),
   /** The faults of a run that steps through one job, and has no timed trial. Absent in any other run. */
   workerFaults: z.array(z.enum(WORKER_FAULTS)).optional(),
   /** Patterns that no line of the output may match. */

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
 import { requirePosixSignals } from "../core/platform.ts";
 import { waitForProcessState } from "../core/process-state.ts";
-import { type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
 import {
   descendantsOf,
   identifyProcess,
@@ -14,6 +14,7 @@ import {
   signalProcess,
 } from "../core/supervisor/process-identity.ts";
 import { awaitInput } from "../core/waiting.ts";
+import { spawnUserProgram } from "../sandbox/programs.ts";
 
 export interface ProgramOptions {
   supervisor: Supervisor;

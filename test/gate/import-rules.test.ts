@@ -54,6 +54,7 @@ const sound = {
 };
 
 const planted = [
+  ["only-launchers-start-processes", "harness/service/bad-spawn.ts", 'export { spawn } from "node:child_process";\n'],
   ["workloads-see-only-contracts", "workloads/locks/bad.ts", 'export { run } from "../../harness/lock/run.ts";\n'],
   ["reports-see-only-results-and-statistics", "reports/bad.ts", 'export { run } from "../harness/lock/run.ts";\n'],
   [

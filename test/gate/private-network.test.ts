@@ -4,8 +4,8 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { findNamespaceLauncher } from "../../harness/sandbox/namespaces.ts";
 import { bin, leftoversOf, startHarness, until } from "../support/run-harness.ts";
+import { hasNamespaces } from "../support/sandbox.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 
 /** A safety check that stops a fixture before it connects to a default port, unless it runs in its own network namespace. */
@@ -28,10 +28,10 @@ const FILES = {
       response.end();
     }).listen(process.env.PORT);`,
 };
-const SMALL = ["app", "--network", "private", "--workers", "1", "--jobs", "4", "--seed", "1", "--json"];
+const SMALL = ["app", "--workers", "1", "--jobs", "4", "--seed", "1", "--json"];
 const SHOP = [...SMALL, "--request", "POST /{id}", "--postgres", "node migrate.mjs"];
 
-describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network private", () => {
+describe.runIf(hasNamespaces)("in a private network", () => {
   test("a service configured for localhost reaches the test servers, and faults affect it", async () => {
     const faults = [
       "--faults",
@@ -76,7 +76,7 @@ describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network
         require("net").connect(to, () => process.exit(2)).on("error", ({ code }) => console.log(code));
         process.exitCode = 1;`,
       "run.mjs": `import { runApp, UsageError } from "holdfast";
-        await runApp({ command: ["env", "NODE_OPTIONS=", "node", "dial.cjs"], network: "private", workers: 1, request: "GET /" })
+        await runApp({ command: ["env", "NODE_OPTIONS=", "node", "dial.cjs"], workers: 1, request: "GET /" })
           .catch((error) => console.log(error instanceof UsageError, error.message));`,
     });
     expect((await execa("node", ["run.mjs"], { cwd })).stdout).toMatch(/^true .*ECONNREFUSED\s+ECONNREFUSED/s);
@@ -88,7 +88,7 @@ describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network
     ["SIGKILL", undefined],
   ])("no process remains after %s", async (signal, exitCode) => {
     const cwd = project({ "wait.sh": "echo $HOLDFAST_RUN_ID > id.new; mv id.new id; sleep 1000" });
-    const run = startHarness([...SMALL, "--request", "GET /", "--", "sh", "wait.sh"], cwd);
+    const run = startHarness([...SMALL, "--request", "GET /", "--allow-write", ".", "--", "sh", "wait.sh"], cwd);
     await until(() => existsSync(join(cwd, "id")));
     const runId = readFileSync(join(cwd, "id"), "utf8").trim();
     expect(leftoversOf(runId)).not.toEqual([]);
@@ -96,19 +96,6 @@ describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network
     expect((await run).exitCode).toBe(exitCode);
     await until(() => leftoversOf(runId).length === 0);
   });
-});
-
-test("if namespaces are forbidden, no command runs, and the error suggests --network host", async () => {
-  const cwd = project({ "bin/unshare": "#!/bin/sh\necho 'unshare failed: Operation not permitted' >&2; exit 1" });
-  chmodSync(join(cwd, "bin/unshare"), 0o755);
-  const env = { PATH: `${cwd}/bin:${process.env.PATH}` };
-  const run = await execa("node", [bin, ...SMALL, "--request", "GET /", "--", "touch", "ran"], {
-    cwd,
-    env,
-    reject: false,
-  });
-  expect(run).toMatchObject({ exitCode: 69, stderr: expect.stringMatching(/--network\s+host/) });
-  expect(existsSync(join(cwd, "ran"))).toBe(false);
 });
 
 describe("a search on real service processes, on a machine without Linux namespaces or /proc", () => {
@@ -145,12 +132,12 @@ createServer((_, response) => {
   });
 
   test("a non-Node service is rejected, because it could reach real providers", async () => {
-    const said = expect.stringMatching(/not for python3\..*--network host.*real payment and email providers/);
+    const said = expect.stringMatching(/did not start python3\..*--no-sandbox/);
     expect(await search("--", "python3", "server.py")).toMatchObject({ exitCode: 69, said });
   });
 
-  test("--network host lets the service reach external providers, after a warning", async () => {
-    const { said, calls } = await search("--network", "host", "--schedules", "1", "--", "node", "server.mjs");
-    expect([said, calls > 0]).toEqual([expect.stringContaining("real payment and email providers"), true]);
+  test("--network host lets the service reach external providers", async () => {
+    const { calls } = await search("--network", "host", "--schedules", "1", "--", "node", "server.mjs");
+    expect(calls).toBeGreaterThan(0);
   });
 });

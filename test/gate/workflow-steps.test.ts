@@ -122,7 +122,7 @@ test.each([
   const [gate] = listAppCommands(jobs.gate);
   expect(gate.replace(/ --seed 1| --reporter \S+|'/g, "")).toBe(`app ${args}`);
   expect(listAppCommands(jobs.nightly).map((line) => (/--virtual/.test(line) ? "virtual" : "real"))).toEqual(nightly);
-  expect(JSON.stringify(jobs.gate).includes("apparmor")).toBe(nightly.includes("real"));
+  expect(JSON.stringify(jobs.gate)).toContain("apparmor");
   expect(stdout).toMatch(note);
 });
 

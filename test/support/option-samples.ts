@@ -1,7 +1,9 @@
 // One ordinary use of every option of the commands that plan a run. An option that is not listed here gets its first example, or each
 // of its choices. One that has neither makes `listOptionSamples` throw, so that no new option escapes the tests that use it.
+
 import { commonOptions, knownFindingsOptions } from "../../harness/commands/config/common-options.ts";
 import type { OptionTable } from "../../harness/core/config/option.ts";
+import { sandboxOptions } from "../../harness/sandbox/options.ts";
 
 /** Option values by key, including the other options that the sampled one requires. */
 export type Sample = Record<string, string>;
@@ -79,7 +81,6 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     duration: [["20s"]],
     sentinelName: [["primary"], { topology: "sentinel" }],
     listen: [["0"]],
-    allowPort: [["27017"]],
     envDefaults: [["enqueue.mjs"]],
     redisBin: [["redis-server"]],
     time: [["5s"], VIRTUAL],
@@ -139,9 +140,11 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
   },
 };
 
-/** Lists the samples of a command's own options. The options for output and known findings are the same for all commands, and plan nothing. */
+/** Lists the samples of a command's own options. Those for output, known findings and the sandbox are the same for all commands, and have their own tests. */
 export function listOptionSamples(command: string, table: OptionTable): Sample[] {
-  const own = Object.entries(table).filter(([key]) => !(key in commonOptions || key in knownFindingsOptions));
+  const own = Object.entries(table).filter(
+    ([key]) => !(key in commonOptions || key in knownFindingsOptions || key in sandboxOptions),
+  );
   return own.flatMap(([key, option]) => {
     const example = option.examples?.slice(0, 1).map((text) => text.replace(/^'(.*)'$/, "$1"));
     const usual = option.boolean ? [String(option.default !== "true")] : (option.choices ?? example);

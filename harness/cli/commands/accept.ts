@@ -4,6 +4,7 @@ import { acceptFindingsOfRun } from "../../commands/known/accept.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
 import { durationParser, integerParser, option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
 const { group } = knownFindingsOptions.known;
@@ -32,6 +33,7 @@ export const command = defineCommand({
       summary:
         "For a simulation and app --virtual: CPU time to search for further findings that the first one may hide",
     }),
+    ...sandboxOptions,
     out,
     config,
     printConfig,
@@ -43,7 +45,9 @@ export const command = defineCommand({
       does: "accepts only the second defect, and records why",
     },
   ],
-  async run({ options: { values, origins }, positionals: [named], file }, io) {
+  async run({ options, positionals, file }, io) {
+    const { values, origins } = options;
+    const [named] = positionals;
     const context = { cwd: io.cwd, file };
     if (values.known === "none")
       throw invalidOptionsError("--known none gives no file to update. Pass a file name, or remove the option.");
@@ -53,6 +57,7 @@ export const command = defineCommand({
       reason: values.reason ?? "",
       defect: values.defect,
       timeMs: values.time,
+      call: { name: "accept", options, positionals, context },
     };
     io.stdout(await acceptFindingsOfRun(request, io));
     return 0;

@@ -11,6 +11,8 @@ import { type ConvergeOptions, runConverge } from "../../converge/run-converge.t
 import { durationParser, integerParser, nameParser, option, redisUrlParser } from "../../core/config/option.ts";
 import { killUserPrograms, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
+import { commandPid } from "../../sandbox/current.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { defineCommand } from "../command.ts";
 
 const group = "Agent";
@@ -51,6 +53,7 @@ export const command = defineCommand({
       whenAbsent: "until a signal",
       summary: "Exit after being idle for this long",
     }),
+    ...sandboxOptions,
     config: commonOptions.config,
     printConfig: commonOptions.printConfig,
     quiet: commonOptions.quiet,
@@ -62,7 +65,7 @@ export const command = defineCommand({
   async run({ options: { values } }, io) {
     const { bullmq, connection } = await openRemoteAgentQueue(values.redis);
     // A user's adapter can start processes. They end with their shard, or with the agent if it is killed.
-    const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
+    const supervisor = await startSupervisor({ runId: `agent-${commandPid()}-${Date.now().toString(36)}` });
     const threads = values.threads ?? availableParallelism();
     const run = async (options: ConvergeOptions) => {
       const crdts = await Promise.all(options.crdts.map(recognizeAdapter));

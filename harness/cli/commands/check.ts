@@ -33,6 +33,7 @@ import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { readHistoryOfAnyVersion } from "../../results/migrate/history.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, serializeResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { appPlanSchema } from "../../service/plan.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
@@ -42,6 +43,7 @@ export const command = defineCommand({
   options: {
     write: flag({ group: "Output and configuration", summary: "Store the new result and its reports in the folder" }),
     check: { ...lockOptions.check, group: "Output and configuration" },
+    ...sandboxOptions,
     ...storedRunOptions,
   },
   examples: [

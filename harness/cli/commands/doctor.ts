@@ -58,7 +58,7 @@ export const command = defineCommand({
       await examinePostgres(),
       ...(await Promise.all(redis.map((server) => examineExternal(server, { removeKeysOf })))),
       await examinePorts(),
-      await examineNetwork(),
+      examineSandbox(),
       examineMachine(),
       await examineTimers(),
       examineNoise(),
@@ -149,11 +149,12 @@ function leftoversText({ runs, isWhole }: LeftoverSearch): string {
 
 const keysOf = (count: number): string => (count === 1 ? "1 key" : `${count} keys`);
 
-const examineNetwork = (): Promise<DoctorFinding> =>
-  findNamespaceLauncher().then(
-    () => ({ topic: "network", state: "fine", text: "a run can have a private network" }),
-    (error: unknown) => ({ topic: "network", state: "mind", text: messageOf(error) }),
-  );
+function examineSandbox(): DoctorFinding {
+  const launcher = findNamespaceLauncher();
+  return typeof launcher === "string"
+    ? { topic: "sandbox", state: "mind", text: `without namespaces, only Node programs can be isolated. ${launcher}` }
+    : { topic: "sandbox", state: "fine", text: "programs in any language can be isolated" };
+}
 
 const oldestNode = [20, 19] as const;
 

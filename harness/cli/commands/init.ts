@@ -108,11 +108,11 @@ export const command = defineCommand({
 });
 
 /** Prints what can be tested in the project, and returns the commands. */
-async function printScan({ cwd, stdout }: CommandIo): Promise<string[]> {
-  const { formatCommand, formatScan, scanProject } = await import("../../commands/scan/scan.ts");
-  const scan = await scanProject(cwd);
-  stdout(`${formatScan(scan, cwd)}\n`);
-  return scan.groups.flat().map((suggestion) => formatCommand(suggestion, cwd));
+async function printScan(io: CommandIo): Promise<string[]> {
+  const { scanInSandbox } = await import("../../commands/scan/sandboxed.ts");
+  const { text, commands } = await scanInSandbox({ folder: io.cwd, showsAll: false }, io);
+  io.stdout(`${text}\n`);
+  return commands;
 }
 
 const noRun = (commands: string, cwd: string): UsageError =>

@@ -1,6 +1,6 @@
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
-import { formatScan, scanProject } from "../../commands/scan/scan.ts";
+import { scanInSandbox } from "../../commands/scan/sandboxed.ts";
 import { flag } from "../../core/config/option.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
@@ -8,7 +8,7 @@ import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "scan",
-  note: "It writes nothing, and starts none of your scripts. A lock module is loaded only in a guarded process.",
+  note: "It writes nothing, and starts none of your scripts. A lock module is loaded only in the sandbox.",
   positionals: [{ name: "DIR", summary: "The project's folder. Default: this folder" }],
   options: { all: flag({ group: "Output", summary: "List everything, not only the first three of each kind" }) },
   examples: [
@@ -19,7 +19,7 @@ export const command = defineCommand({
     const folder = resolve(io.cwd, named);
     if (!tryOr(() => statSync(folder).isDirectory(), false))
       throw invalidOptionsError(`${named} is not a folder. Name your project's folder, or run harness scan in it.`);
-    io.stdout(formatScan(await scanProject(folder), io.cwd, values.all));
+    io.stdout((await scanInSandbox({ folder, showsAll: values.all }, io)).text);
     return 0;
   },
 });

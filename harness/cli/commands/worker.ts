@@ -7,6 +7,8 @@ import { UsageError } from "../../core/errors.ts";
 import { makeSupervisedTempFolder, startSupervisor } from "../../core/supervisor/parent.ts";
 import { joinTokenOption } from "../../lock/options.ts";
 import { joinRunAsRemoteHost } from "../../lock/remote/join.ts";
+import { commandPid } from "../../sandbox/current.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { defineCommand } from "../command.ts";
 
 const group = "Worker";
@@ -29,6 +31,7 @@ export const command = defineCommand({
       default: "30s",
       summary: "How long to wait for the run to begin",
     }),
+    ...sandboxOptions,
     config: commonOptions.config,
     printConfig: commonOptions.printConfig,
     quiet: commonOptions.quiet,
@@ -48,7 +51,7 @@ export const command = defineCommand({
         "The join token is missing. Set HARNESS_JOIN_TOKEN to the token that harness lock --remote-workers printed.",
       );
     }
-    const supervisor = await startSupervisor({ runId: `worker-${process.pid}-${Date.now().toString(36)}` });
+    const supervisor = await startSupervisor({ runId: `worker-${commandPid()}-${Date.now().toString(36)}` });
     try {
       await joinRunAsRemoteHost({
         ...join,

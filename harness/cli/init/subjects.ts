@@ -40,7 +40,6 @@ export interface Subject {
   program: string;
   /** The languages of its locks, other than JavaScript. */
   languages?: BridgedLanguage["name"][];
-  needsPrivateNetwork?: boolean;
   /** What the user should know about it. */
   notes?: string[];
 }
@@ -167,7 +166,6 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
     id: "app",
     name: isVirtual ? "the service in virtual time" : "the service",
     status: result?.status ?? "interrupted",
-    needsPrivateNetwork: !isVirtual || hasTwin,
     gate: app(isVirtual, [], "--seed 1", ...(schedules === undefined ? [] : [`--schedules ${schedules}`])),
     nightly: [
       makeNightlyStep(isVirtual, isVirtual || work === "actions"),

@@ -15,7 +15,7 @@ const HARNESS = "npx --no-install harness";
 const REPORTS = "--reporter terminal,html,markdown,github";
 const EVEN_AFTER_FAILURE = "success() || failure()";
 const ALLOW_NAMESPACES = {
-  name: "Allow the private network",
+  name: "Allow the sandbox's namespaces",
   run: "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
 };
 
@@ -33,10 +33,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   const env = Object.fromEntries(variables.map((name) => [name, expression(`secrets.${nameSecret(name)}`)]));
   const languages = new Set(subjects.flatMap((subject) => subject.languages ?? []));
   const setups = [...languages].map((language) => planLanguageSetup(language, project));
-  const first = [
-    ...setups.flatMap(({ steps }) => steps),
-    ...(subjects.some(({ needsPrivateNetwork }) => needsPrivateNetwork) ? [ALLOW_NAMESPACES] : []),
-  ];
+  const first = [...setups.flatMap(({ steps }) => steps), ALLOW_NAMESPACES];
   const workflow = {
     name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
     on: { pull_request: {}, push: { branches: [branch] }, schedule: [{ cron: "17 3 * * *" }], workflow_dispatch: {} },

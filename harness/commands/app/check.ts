@@ -4,8 +4,10 @@ import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
+import { DEFAULT_REDIS_PORT } from "../../jobs/outages/servers.ts";
 import { isWorkerTest } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
+import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { OWN_STORES } from "../../service/providers/known-ports.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { CommandRequestContext } from "../request.ts";
@@ -60,24 +62,13 @@ export function applyModeDefaults(resolved: AppOptions): {
   const mode = chooseAppRunMode(given);
   const defaults =
     mode.runner === "trials" && isWorkerTest(resolved.values) ? REUSED_PROCESSES_MODE.defaults : mode.defaults;
-  const options = withOptionDefaults(
-    appOptionTable,
-    resolved,
-    resolved.values.redis ? { ...defaults, network: "host" } : defaults,
-  );
+  const options = withOptionDefaults(appOptionTable, resolved, defaults);
   return { given, mode, options };
 }
 
 function refuseMissingServers({ values }: AppOptions, mode: AppRunMode): void {
-  if (values.network === "private" && values.redis)
-    throw invalidOptionsError(
-      "A run with --network private cannot reach the --redis server. Remove one of these options.",
-    );
-  if (values.allowPort.length > 0 && values.network !== "private")
-    throw invalidOptionsError(
-      "--allow-port applies only to a private network. Remove it, or leave out --network and --redis.",
-    );
-  const own = values.allowPort.find((port) => port in OWN_STORES || port === values.listen);
+  const ownPorts = [DEFAULT_REDIS_PORT, values.listen, ...(values.postgres === undefined ? [] : [POSTGRES_PORT])];
+  const own = ownPorts.find((port) => port && values.allowPort.includes(port));
   if (own !== undefined)
     throw invalidOptionsError(
       `--allow-port ${own}: the run's own ${OWN_STORES[own] ?? "Redis"} has that port. Remove it, or move your server.`,

@@ -66,7 +66,7 @@ export const JOB_ONLY_OPTIONS: UnsupportedOptionGroup = {
   options: [
     ...(["start", "due", "bullmq", "jobName", "queuePrefix", "jobOptions", "http", "request", "header"] as const),
     ...(["effect", "effectFile", "effectCommand", "effectSql", "effectHttp"] as const),
-    ...(["check", "never", "answerWithin", "allowPort"] as const),
+    ...(["check", "never", "answerWithin"] as const),
   ],
   reason: "applies only to tests of jobs. --scenario and --tests define their own requests and properties",
 };
@@ -76,7 +76,7 @@ const ONLY_FOR_SEARCHES: UnsupportedOptionGroup = {
   mayBeConfigured: true,
 };
 const NOT_IN_VIRTUAL_TIME: UnsupportedOptionGroup = {
-  options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin", "allowPort", "envDefaults"],
+  options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin", "envDefaults"],
   reason: "does not work in virtual time",
   code: "NOT_VIRTUAL",
 };

@@ -2,6 +2,8 @@ import { existsSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { hideFromGit, isHiddenFromGit, type RunFolder } from "../../results/store.ts";
+import { listChangedFiles } from "../../sandbox/mounts.ts";
+import type { AppPlan } from "../../service/plan.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
 export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
@@ -26,4 +28,17 @@ function moveOutput(folder: string, subfolder: string): string | undefined {
     // A concurrent run is saving its output to the same folder. That failure must not mask the original error.
     return undefined;
   }
+}
+
+const MAX_NAMED_FILES = 3;
+
+/** Names the project's files that the program has changed in the sandbox, as a test that was left out. A repeated job may corrupt them. */
+export function describeUncomparedFiles({ effects }: AppPlan, cwd: string): string[] {
+  const observed = effects?.in === "file" ? relative(cwd, effects.path) : undefined;
+  const files = listChangedFiles(cwd).filter((file) => file !== observed);
+  if (files.length === 0 || effects?.in === "command") return [];
+  const more = files.length > MAX_NAMED_FILES ? ` and ${files.length - MAX_NAMED_FILES} more` : "";
+  return [
+    `the changes to ${files.slice(0, MAX_NAMED_FILES).join(", ")}${more} (not compared, unless --effect-file or --effect-command reads them)`,
+  ];
 }

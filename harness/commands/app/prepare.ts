@@ -1,13 +1,12 @@
-import { isSetByUser } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { isFaultRequested, listSkippedTests } from "../../jobs/plan-situations.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
+import { isNetworkIsolated } from "../../sandbox/current.ts";
 import { type AppPlan, listSteppedFaults } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
-import { type NetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
@@ -32,13 +31,12 @@ const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promis
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
     const request = await makeAppRequest(app);
-    if (app.plan.redelivery || needsFirstJob(app.plan))
+    if (app.plan.redelivery || (needsFirstJob(app.plan) && !request.externalServer))
       request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
     return {
       request,
       planText: () => formatPlan(app, { faults: request.given?.faults }),
-      record: (io) =>
-        runWithOptionalNetworkIsolation("app", request, io, { ...readNeeds(app), redis: request, movesClock: true }),
+      record: async (io) => await (await import("./run.ts")).recordAppRun(request, io),
     };
   },
   async virtualSearch(app) {
@@ -63,7 +61,7 @@ export async function prepareAppRun(
 
 /**
  * Replaces the error of a command that has neither jobs nor a check with the command to run, if its program is a worker of a known queue.
- * The program is started for that, but only in a private network.
+ * The program is started for that, but only if it cannot reach the user's servers.
  */
 export async function explainRejectedRun(
   error: unknown,
@@ -74,23 +72,15 @@ export async function explainRejectedRun(
   const { values } = options;
   const hasOtherPlans =
     values.start ?? values.bullmq ?? values.redis ?? (values.virtual || values.dryRun || values.topology !== "single");
-  if (!(error instanceof NothingToCheckError) || hasOtherPlans || values.network === "host") return error;
+  if (!(error instanceof NothingToCheckError) || hasOtherPlans || !isNetworkIsolated()) return error;
   const request = {
-    plan: buildAppPlanFromOptions({ ...values, workers: 1, network: "private" }, command, chooseAppRunMode({})),
+    plan: buildAppPlanFromOptions({ ...values, workers: 1 }, command, chooseAppRunMode({})),
     ...{ postgres: values.postgres, redisBin: values.redisBin },
-    // Nothing is stored or reported.
-    ...{ argv: io.argv, outFolder: io.cwd, json: false, reporters: [] },
     commandLine: replayCommand("app", appOptionTable, options, {}) + formatProgramArguments(command),
   };
-  const needs = {
-    isPrivate: true,
-    hasPostgres: values.postgres !== undefined,
-    allowedPorts: values.allowPort,
-    redis: request,
-  };
-  return await runWithOptionalNetworkIsolation("queues", request, io, needs).catch((other: unknown) =>
-    other instanceof HarnessError && other.code !== error.code ? error : other,
-  );
+  return await (await import("./suggest-queue.ts"))
+    .suggestQueue(request, io)
+    .catch((other: unknown) => (other instanceof HarnessError && other.code !== error.code ? error : other));
 }
 
 /** Whether one job must run first, to show that it succeeds and what its effects are. */
@@ -106,20 +96,9 @@ function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): Pre
   return {
     request,
     planText: () => formatPlan(app),
-    record: (io) =>
-      runWithOptionalNetworkIsolation("simulation", request, io, {
-        ...readNeeds(app),
-        redis: request.warm,
-      }),
+    record: async (io) => await (await import("../simulation/run.ts")).recordSimulationRun(request, io),
   };
 }
-
-const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand): NetworkIsolationOptions => ({
-  isPrivate: values.network === "private",
-  hasSubstitute: !isSetByUser(origins.network),
-  hasPostgres: values.postgres !== undefined,
-  allowedPorts: values.allowPort,
-});
 
 /** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults and skipped tests. */
 function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: object = {}): string {

@@ -8,6 +8,7 @@ import { listSkippedTests } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
 import type { AppResult } from "../../results/app-schema.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
@@ -17,7 +18,13 @@ import type { SimulationRequest } from "../simulation/request.ts";
 import type { AppRunMode } from "./modes.ts";
 import type { StoredAppArguments } from "./stored-options.ts";
 
-export const appOptionTable = { ...appOptions, ...virtualOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export const appOptionTable = {
+  ...appOptions,
+  ...virtualOptions,
+  ...sandboxOptions,
+  ...knownFindingsOptions,
+  ...commonOptions,
+} as const;
 export type AppOptions = ResolvedOptions<typeof appOptionTable>;
 
 /** A command line of `harness app` that its mode has accepted. */

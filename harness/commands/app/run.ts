@@ -1,4 +1,5 @@
 // The test of jobs on real processes. It runs the planned rows of the table of situations, and stores one result for all of them.
+
 import { HarnessError } from "../../core/errors.ts";
 import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
 import { addSteppedRows, type WorkerObservations } from "../../jobs/result/worker-test.ts";
@@ -8,7 +9,7 @@ import { formatProgramName, readFindingsAndCoverage } from "../../results/tested
 import { type AppPlan, isReadFromData, listSteppedFaults } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
-import { discardRunButKeepOutput } from "./output.ts";
+import { describeUncomparedFiles, discardRunButKeepOutput } from "./output.ts";
 import type { AppRequest } from "./request.ts";
 import { runTimedRows, type TimedObservations } from "./timed.ts";
 
@@ -49,7 +50,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         plan: { ...plan, ...learned },
         armRounds,
         sources,
-        meta: { ...meta, leftOut: [...request.leftOut, ...leftOut] },
+        meta: { ...meta, leftOut: [...request.leftOut, ...leftOut, ...describeUncomparedFiles(plan, io.cwd)] },
       });
       return hasSteppedRows ? addSteppedRows(result, plan, seen) : result;
     }

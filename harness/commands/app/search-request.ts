@@ -27,7 +27,7 @@ export async function makeAppFaultSearchRequest(
   const { postgres: _, ...service } = app;
   parseServiceOptions(service, context.cwd, mode);
   const request = await resolveCommandOptions("app", appOptionTable, options, context, { seed });
-  const stored = { ...app, ...(values.network === "private" && { network: values.network }), ...ofRunner };
+  const stored = { ...app, ...(values.network === "host" && { network: values.network }), ...ofRunner };
   return {
     ...request,
     config: { ...request.config, program: [...command] },

@@ -1,4 +1,5 @@
 // Starts a worker that was given no source of jobs, to tell its user the command that tests the queues on which it listens.
+
 import { join } from "node:path";
 import { shellQuote } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
@@ -7,16 +8,16 @@ import { makeSupervisedTempFolder, startSupervisor } from "../../core/supervisor
 import { JobSource } from "../../jobs/stepped/source/source.ts";
 import { findRedis } from "../../redis/find.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
+import { commandPid } from "../../sandbox/current.ts";
 import { Deployment } from "../../service/host/deployment.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { listBullQueues } from "../../service/queues/bull-keys.ts";
 import { findLibrary } from "../../service/queues/queues.ts";
 import type { CommandIo } from "../io.ts";
 import { dependsOn, readManifest } from "../manifest.ts";
-import type { RunRequest } from "../run.ts";
 import { openAppTestEnvironment } from "./surroundings.ts";
 
-export interface QueueSearchRequest extends RunRequest {
+interface QueueSearchRequest {
   plan: AppPlan;
   postgres: string | undefined;
   redisBin: string | undefined;
@@ -49,13 +50,13 @@ async function describeQueues({ data, options }: Deployment, commandLine: string
   return `This worker uses ${library}${served}. Write a script that adds one job with the id in its argument, and test the worker with:\n${withSource("--start 'YOUR-SCRIPT {id}'")}`;
 }
 
-/** Call this only in a private network. @throws UsageError with the command to run, or with the code NO_QUEUE */
+/** Call this only in a sandbox. @throws UsageError with the command to run, or with the code NO_QUEUE */
 export async function suggestQueue(
   { plan, postgres, redisBin, commandLine }: QueueSearchRequest,
   io: CommandIo,
 ): Promise<never> {
   const { cwd, signal } = io;
-  const supervisor = await startSupervisor({ runId: `app-${process.pid}-${Date.now().toString(36)}` });
+  const supervisor = await startSupervisor({ runId: `app-${commandPid()}-${Date.now().toString(36)}` });
   const owner = { supervisor: async () => supervisor, breakOff() {} };
   const wanted = { plan, postgres, topology: "single", listen: undefined, externalServer: undefined };
   let [deployment, advice]: [Deployment?, (string | undefined)?] = [];

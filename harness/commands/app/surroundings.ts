@@ -13,10 +13,8 @@ import { openMovedClock } from "../../jobs/outages/ticks.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
 import { hasPolicies } from "../../postgres/logins.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import type { EnvVariables, TestServerAddress } from "../../sandbox/servers/addresses.ts";
 import { listRedisDatabases } from "../../sandbox/servers/addresses.ts";
-import { type ConnectionGuard, openConnectionGuard } from "../../sandbox/servers/guard.ts";
 import {
   assertAddressesRedirectable,
   findDatabaseScheme,
@@ -25,7 +23,7 @@ import {
   redirectAddressesToTestServers,
   type UserServerAddress,
 } from "../../sandbox/servers/own-servers.ts";
-import { warnOfUnisolatedPrograms } from "../../sandbox/servers/unguarded.ts";
+import { type ServerWatch, watchUserServers } from "../../sandbox/servers/watch.ts";
 import type { Database } from "../../service/effect-lists.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, listCommands } from "../../service/plan.ts";
@@ -41,8 +39,6 @@ export interface AppTestEnvironmentOptions {
   topology: string;
   listen: number | undefined;
   externalServer: RedisNodeAddress | undefined;
-  /** True: Node processes may connect only to this machine. By default, that stands in for the private network of a run with stubs. */
-  refusesOutside?: boolean;
   /** Whether the run needs a fake wall clock that can be fast-forwarded. */
   movesClock?: boolean;
 }
@@ -59,10 +55,10 @@ export interface AppTestEnvironment {
   gateway: Gateway | undefined;
   /** The fake wall clock shared by servers and workers. Undefined: they use the system clock. */
   clock: MovedClock | undefined;
-  /** Creates another private PostgreSQL and fake clock, if the run uses them, for a parallel trial. The connection guard is shared. */
+  /** Creates another private PostgreSQL and fake clock, if the run uses them, for a parallel trial. */
   openForLane: ServerSetOptions["openForLane"];
-  /** Blocks connections to the user's own servers. Call `allow` for each port on which the run serves Redis. */
-  guard: Pick<ConnectionGuard, "allow" | "check">;
+  /** Stops the run if a program has tried to reach the user's own servers. */
+  guard: Pick<ServerWatch, "check">;
   /** Aborts with a UsageError if the tested programs use a server other than the test servers. */
   stopped: AbortSignal;
   /** Stops the run if no program has connected to the test PostgreSQL. Call this after the first jobs have completed. */
@@ -75,11 +71,9 @@ const REDIS_PLACES = { url: "{url}", host: "{host}", port: "{port}", nodes: "{no
 /** The placeholder for the PostgreSQL port, which differs per worker. */
 const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
-/** The runs that have already warned that a command can reach the user's real servers, so that each run warns only once. */
-const warned = new WeakSet<CommandIo["progress"]>();
 
 /**
- * Sets up the tested program's environment: its test PostgreSQL, redirected variables and connection guard.
+ * Sets up the tested program's environment: its test PostgreSQL and redirected variables.
  * @throws UsageError before any user command runs, if one would reach the user's real Redis or PostgreSQL
  */
 export async function openAppTestEnvironment(
@@ -88,16 +82,13 @@ export async function openAppTestEnvironment(
   given: CommandIo,
 ): Promise<AppTestEnvironment> {
   const io = addEnvDefaults(wanted.plan, given);
-  const { plan, postgres, externalServer, refusesOutside = plan.hasStubs === true && !isInPrivateNetwork() } = wanted;
+  const { plan, postgres, externalServer } = wanted;
   const { cwd, environment, progress } = io;
   const allowed = externalServer
     ? [externalServer.path ?? normalizeHostPort(externalServer.host, externalServer.port)]
     : [];
   const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
-  const addresses = listProtectedAddresses(wanted, project, io);
-  const unguarded = warnOfUnisolatedPrograms(project);
-  if (unguarded && !warned.has(progress)) progress.note(unguarded);
-  warned.add(progress);
+  const addresses = listProtectedAddresses(wanted, project);
   const stop = new AbortController();
   const kinds = postgres === undefined ? (["redis"] as const) : (["redis", "postgres"] as const);
   const fail = (error: Error) => {
@@ -105,8 +96,8 @@ export async function openAppTestEnvironment(
     run.breakOff(error);
   };
   const supervisor = await run.supervisor();
-  const guard = openConnectionGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
-  const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
+  const guard = watchUserServers({ cwd, kinds, addresses, onRefusal: fail });
+  const hooks = { fail, scheme: findDatabaseScheme(addresses) };
   // Keep the database numbers of the user's Redis URLs, except on a cluster, which has only database 0, or an external server, where
   // only the given database may be used.
   const keepsDatabase = wanted.topology !== "cluster" && !externalServer;
@@ -131,7 +122,7 @@ export async function openAppTestEnvironment(
     // With several Redis servers, the run sets REDIS_URLS itself, to list them all.
     if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
     return {
-      plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...guard.variables } },
+      plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env } },
       environment: database?.gateway.environment ?? io.environment,
       database: database && { address: { ...database.socket, user: SUPERUSER, database: MAIN_DATABASE, ssl: false } },
       gateway: database?.gateway,
@@ -181,11 +172,7 @@ const POSTGRES_UNUSED_MESSAGE =
   "Make the program read the address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, remove --postgres.";
 
 /** Lists the addresses of the user's own servers that this run replaces with test servers. */
-function listProtectedAddresses(
-  wanted: AppTestEnvironmentOptions,
-  project: Project,
-  { progress }: CommandIo,
-): UserServerAddress[] {
+function listProtectedAddresses(wanted: AppTestEnvironmentOptions, project: Project): UserServerAddress[] {
   const { postgres, listen = USUAL_REDIS_PORT } = wanted;
   registerEnvFileSecrets(project.cwd, project.commands);
   // Exempt the port that the run will listen on. The guard allows connections to it only once the run has bound it.
@@ -195,17 +182,12 @@ function listProtectedAddresses(
   });
   const addresses = all.filter(({ kind }) => kind === "redis" || postgres !== undefined);
   assertAddressesRedirectable(addresses, project);
-  const used = all.find((one) => !addresses.includes(one) && one.isInUse && one.file?.isLoaded !== false);
-  if (used && !isInPrivateNetwork())
-    progress.note(
-      `${used.label} points to your own PostgreSQL, and the program can write to it. To use a private test server instead, add --postgres.`,
-    );
   return addresses;
 }
 
 async function startDatabase(
   written: string,
-  hooks: Pick<GatewayOptions, "fail" | "onListen" | "scheme">,
+  hooks: Pick<GatewayOptions, "fail" | "scheme">,
   supervisor: Supervisor,
   io: CommandIo,
   clock: MovedClock | undefined,

@@ -62,7 +62,6 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
       gateway: surroundings.gateway,
       clock: surroundings.clock,
       openForLane: surroundings.openForLane,
-      onListen: guard.allow,
       signal: AbortSignal.any([io.signal, stopped, stubError.signal]),
       fail: (error) => stubError.abort(error),
       afterBaseline: requireDatabaseUse,

@@ -43,6 +43,6 @@ export async function makeRedeliveryRequest(app: ValidatedAppCommand): Promise<S
     plan: undefined,
     accepted: [],
     search: { ...request.search, ...(hasTimeLimit && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
-    warm: { ...request.warm, namedFaults, redelivers: plan.redelivery !== undefined, usesRealHosts: !plan.hasStubs },
+    warm: { ...request.warm, namedFaults, redelivers: plan.redelivery !== undefined },
   };
 }

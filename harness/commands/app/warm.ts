@@ -14,7 +14,6 @@ import type { JobRedeliveryOptions } from "../../races/search/job-search.ts";
 import { replayScenario } from "../../races/search/replay.ts";
 import { createUntestedRouteRow } from "../../races/search/routes.ts";
 import { ScenarioSearch } from "../../races/search/search.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
@@ -26,14 +25,11 @@ import type { Run } from "../run.ts";
 import { discardRunButKeepOutput } from "./output.ts";
 import { openAppTestEnvironment } from "./surroundings.ts";
 import { parseServiceOptions } from "./virtual/read-options.ts";
-import { mustBlockExternalHosts } from "./warm-network.ts";
 
 /** Options for a run on reused processes. Counterexample files do not store these options. */
 export interface ReusedProcessOptions extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** True in a test of jobs whose other faults reach the real outside hosts too. That test warns of them itself. */
-  usesRealHosts?: boolean | undefined;
   /** Set if the search is part of a larger run, which owns the folder. Receives what the job did without any fault, or why it cannot be tested. */
   onFirstRun?(outcome: JobSummary | UntestableJob): void;
 }
@@ -127,7 +123,7 @@ export function replayOnReusedProcesses(
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput, network, usesRealHosts, jobPair, onFirstRun }: ReusedProcessContext,
+  { simulation, run, io, redisBin, showOutput, network, jobPair, onFirstRun }: ReusedProcessContext,
   {
     replayed,
     scenario,
@@ -148,11 +144,9 @@ async function withRunner<Result>(
   const { plan } = parseServiceOptions(service, cwd, { isVirtual: false });
   // A worker with a hard-coded port 6379 must reach the test's Redis, not the user's.
   const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
-  const refusesOutside = !usesRealHosts && (await mustBlockExternalHosts(network ?? stored, plan, io));
   const wanted = {
     plan,
     listen,
-    refusesOutside,
     postgres: postgres?.toString(),
     topology: "single",
     externalServer: undefined,
@@ -162,7 +156,7 @@ async function withRunner<Result>(
     plan.tests === undefined ? undefined : await RecordedRequestSource.open(plan.tests, plan.scenario, cwd, tell);
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
-  const hasDefaultStubs = !usesRealHosts && (refusesOutside || isInPrivateNetwork());
+  const hasDefaultStubs = (network ?? stored) !== "host";
   const job =
     plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario ?? (jobPair && JOB_PAIR_SCENARIO)));
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));

@@ -18,23 +18,29 @@ import { tryOr } from "../../core/try-or.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { lockOptions } from "../../lock/options.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
 import { commonOptions, knownFindingsOptions } from "./common-options.ts";
 
 /** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {
-  lock: lockOptions,
-  app: { ...appOptions, ...virtualOptions },
-  matrix: matrixOptions,
-  explore: exploreOptions,
-  converge: convergeOptions,
+  lock: { ...lockOptions, ...sandboxOptions },
+  app: { ...appOptions, ...virtualOptions, ...sandboxOptions },
+  matrix: { ...matrixOptions, ...sandboxOptions },
+  explore: { ...exploreOptions, ...sandboxOptions },
+  converge: { ...convergeOptions, ...sandboxOptions },
   compare: compareOptions,
   bench: benchOptions,
 };
 
 /** The options at the top level of the file. They apply to every command. */
-const topOptions: OptionTable = { ...commonOptions, ...knownFindingsOptions, seed: lockOptions.seed };
+const topOptions: OptionTable = {
+  ...commonOptions,
+  ...knownFindingsOptions,
+  ...sandboxOptions,
+  seed: lockOptions.seed,
+};
 
 export interface ConfigFile {
   /** The absolute path of the file. Paths in the file are relative to its folder. */
@@ -218,7 +224,7 @@ export function baseFolderOfOption(origin: OptionOrigin | undefined, { file, cwd
 }
 
 interface PathContext {
-  file: ConfigFile | undefined;
+  file: Pick<ConfigFile, "path"> | undefined;
   cwd: string;
 }
 
@@ -253,13 +259,14 @@ export type ConfigFileSection<Table extends OptionTable> = {
 };
 
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */
-export interface Config extends ConfigFileSection<typeof commonOptions & typeof knownFindingsOptions> {
+export interface Config
+  extends ConfigFileSection<typeof commonOptions & typeof knownFindingsOptions & typeof sandboxOptions> {
   readonly seed?: number;
-  readonly app?: ConfigFileSection<typeof appOptions & typeof virtualOptions>;
-  readonly lock?: ConfigFileSection<typeof lockOptions>;
-  readonly matrix?: ConfigFileSection<typeof matrixOptions>;
-  readonly explore?: ConfigFileSection<typeof exploreOptions>;
-  readonly converge?: ConfigFileSection<typeof convergeOptions>;
+  readonly app?: ConfigFileSection<typeof appOptions & typeof virtualOptions & typeof sandboxOptions>;
+  readonly lock?: ConfigFileSection<typeof lockOptions & typeof sandboxOptions>;
+  readonly matrix?: ConfigFileSection<typeof matrixOptions & typeof sandboxOptions>;
+  readonly explore?: ConfigFileSection<typeof exploreOptions & typeof sandboxOptions>;
+  readonly converge?: ConfigFileSection<typeof convergeOptions & typeof sandboxOptions>;
   readonly bench?: ConfigFileSection<typeof benchOptions>;
   readonly compare?: Omit<ConfigFileSection<typeof compareOptions>, "threshold"> & {
     /** The slowdown, in percent, at which each metric fails a comparison: `{ p99: 15, "acquire.p50": 8 }`. */

@@ -16,6 +16,7 @@ import {
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { refuseForeignFile } from "../../core/own-file.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
@@ -23,7 +24,12 @@ import { findWorkload, rejectUnloadableModule } from "../workloads.ts";
 import { checkTestFileCreatable, userModulePath } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
-export const convergeOptionTable = { ...convergeOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export const convergeOptionTable = {
+  ...convergeOptions,
+  ...sandboxOptions,
+  ...knownFindingsOptions,
+  ...commonOptions,
+} as const;
 
 type ConvergeFlags = ResolvedOptions<typeof convergeOptionTable>;
 

@@ -23,6 +23,7 @@ import { listNotGuaranteed } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import type { SearchBudget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { exploreOptions } from "../config/command-options.ts";
@@ -52,7 +53,12 @@ import { withRelativeSourceLocations } from "./defect-source.ts";
 import { announceDefects, sortDefectsBySeverity, storeDefect, storePlan } from "./found-defects.ts";
 import { statusOfSearch, toStoredFinding } from "./status.ts";
 
-export const exploreOptionTable = { ...exploreOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export const exploreOptionTable = {
+  ...exploreOptions,
+  ...sandboxOptions,
+  ...knownFindingsOptions,
+  ...commonOptions,
+} as const;
 
 interface ExploreRequest extends ResolvedCommandOptions {
   subject: LockUnderSearch;

@@ -5,7 +5,6 @@ import { listDefects } from "../../../reports/defects/list.ts";
 import { escapeAndTruncate, plural } from "../../../reports/format.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
-import { startSupervisor } from "../../core/supervisor/parent.ts";
 import {
   generalizeTrigger,
   matchesKnownFinding,
@@ -13,16 +12,16 @@ import {
   toKnownFindingEntries,
 } from "../../results/known.ts";
 import type { Result } from "../../results/result-schema.ts";
-import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
-import { describeFindingKey, type FindingKey, pickFindingKey } from "../../verdict/finding-key.ts";
+import { describeFindingKey } from "../../verdict/finding-key.ts";
 import { KNOWN_FINDINGS_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
-import { toSearchProgressState } from "../search-progress.ts";
+import { type CommandCall, planSandbox } from "../sandboxed/plan.ts";
+import { runInSandbox } from "../sandboxed/run.ts";
 import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
-import { searchVirtually } from "../simulation/search.ts";
 import { addToKnownFindingsFile, readKnownFindingsFile } from "./file.ts";
+import { type FurtherSearch, searchFurther } from "./search-further.ts";
 
 export interface AcceptFindingsRequest {
   /** The folder of the stored run whose findings are to be accepted as known. */
@@ -34,6 +33,8 @@ export interface AcceptFindingsRequest {
   defect?: number | undefined;
   /** The CPU time budget for finding more violations. Default: twice the original search's budget. */
   timeMs: number | undefined;
+  /** The command, whose options open the sandbox of that search. */
+  call: CommandCall;
 }
 
 /** Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError */
@@ -59,7 +60,11 @@ export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: Co
   )) {
     if (!found.some(({ subject }) => subject === search.simulation)) continue;
     const known = [...entries, ...tested.found].filter(({ subject }) => subject === search.simulation);
-    const more = await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io);
+    const more = await searchOn(
+      { result: search, known, folder: join(request.folder, search.folder), timeMs: request.timeMs },
+      request,
+      io,
+    );
     found.push(...(isSingle ? selectSameDefect(more, defects[0]!, listDefects(result)) : more));
   }
   const added = toKnownFindingEntries(redactSecretsIn(found).filter((one) => !matchesKnownFinding(entries, one)));
@@ -99,37 +104,12 @@ function selectSameDefect(
   return found.filter((one) => matchesKnownFinding(underAnyFault, one) && !matchesKnownFinding(ofOthers, one));
 }
 
-const DEFAULT_TIME_MS = 20_000;
-
-/** Repeats a search without stopping at the first violation, to collect all findings. One defect often appears under several faults. */
 async function searchOn(
-  { simulation: subject, seed, search }: SimulationResult,
-  known: readonly FindingKey[],
-  { folder, timeMs }: AcceptFindingsRequest,
+  task: FurtherSearch,
+  { call }: AcceptFindingsRequest,
   io: CommandIo,
 ): Promise<IdentifiedFinding[]> {
-  const { simulation } = readCounterexample(join(folder, COUNTEREXAMPLE_FILE), io.cwd);
-  const schedules = timeMs === undefined ? search?.schedules : undefined;
-  const supervisor = await startSupervisor({ runId: `accept-${process.pid}-${Date.now().toString(36)}` });
-  const startedMs = performance.now();
-  io.progress.note(`Searching ${escapeAndTruncate(subject, 200)} for further findings that the first one may hide.`);
-  try {
-    const { passedOver = [] } = await searchVirtually(simulation, {
-      ...search,
-      seed,
-      // Search twice as long, because a later run may cover more schedules or use another seed.
-      timeMs: timeMs ?? (search ? 2 * search.timeMs : DEFAULT_TIME_MS),
-      isTimeGiven: timeMs !== undefined,
-      schedules: schedules === 1 ? 1 : schedules && 2 * schedules,
-      known: known.map(pickFindingKey),
-      collects: true,
-      supervisor,
-      signal: io.signal,
-      onProgress: (progress) => io.progress.update(toSearchProgressState(progress, performance.now() - startedMs)),
-    });
-    return passedOver.map((one) => ({ ...one, subject }));
-  } finally {
-    io.progress.end();
-    await supervisor.close();
-  }
+  const storedApp = readCounterexample(join(task.folder, COUNTEREXAMPLE_FILE), io.cwd).simulation.app;
+  const work = planSandbox({ ...call, storedApp });
+  return work ? await runInSandbox("harness/commands/known/entry.js", task, work, io) : await searchFurther(task, io);
 }

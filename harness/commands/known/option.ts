@@ -12,7 +12,7 @@ import { type ConfigFile, resolveOptionPath } from "../config/config-file.ts";
  */
 export async function loadKnownFindings(
   { values, origins }: Pick<ResolvedOptions<OptionTable>, "values" | "origins">,
-  context: { cwd: string; file: ConfigFile | undefined },
+  context: { cwd: string; file: Pick<ConfigFile, "path"> | undefined },
 ): Promise<AcceptedFinding[]> {
   const named = values.known as string | undefined;
   if (named === "none") return [];

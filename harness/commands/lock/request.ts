@@ -41,6 +41,7 @@ import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
@@ -91,7 +92,12 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
 
-export const lockOptionTable = { ...lockOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export const lockOptionTable = {
+  ...lockOptions,
+  ...sandboxOptions,
+  ...knownFindingsOptions,
+  ...commonOptions,
+} as const;
 
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 

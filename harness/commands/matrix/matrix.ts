@@ -26,6 +26,7 @@ import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -46,7 +47,7 @@ import {
 
 const { redisBin, virtual } = lockOptions;
 
-export const matrixOptionTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
+export const matrixOptionTable = { ...matrixOptions, redisBin, virtual, ...sandboxOptions, ...commonOptions } as const;
 
 type MatrixFlags = ResolvedOptions<typeof matrixOptionTable>;
 

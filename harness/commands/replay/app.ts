@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { type ResolvedOptions, resolveOptions } from "../../core/config/option.ts";
+import { isSetByUser, type ResolvedOptions, resolveOptions } from "../../core/config/option.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { appOptions } from "../../jobs/options.ts";
@@ -30,7 +30,8 @@ export async function prepareAppReplay(
 ): Promise<PreparedRun> {
   const stored = expandSecretPlaceholders(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
   const given = dropEmptyPlaceholder(stored.given ?? readOlderOptions(path, stored));
-  const { redis, redisBin, network = given.options.network } = options.texts;
+  const { redis, redisBin, allowWrite, sandbox, allowPort = given.options.allowPort } = options.texts;
+  const network = isSetByUser(options.origins.network) ? options.texts.network : given.options.network;
   // Never connect to a server address taken from a stored plan. The user must pass it again.
   if (given.options.redis && !redis?.length)
     throw invalidOptionsError(
@@ -41,7 +42,7 @@ export async function prepareAppReplay(
     seed: [String(stored.seed)],
     redis: redis?.length ? redis : undefined,
     redisBin,
-    network,
+    ...{ network, allowPort, allowWrite, sandbox: isSetByUser(options.origins.sandbox) ? sandbox : undefined },
     known: ["none"],
     ...skipNewerFaults(stored, given),
     ...keepTimedKills(stored, given),

@@ -2,25 +2,27 @@ import { relative, resolve } from "node:path";
 import { convergeOptions } from "../../converge/options.ts";
 import { flag, integerParser, isSetByUser, option, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
+import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { tryReadJsonFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { appOptions } from "../../jobs/options.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { serializePlan } from "../../results/store.ts";
-import { isCounterexample, kindOfPlan } from "../../results/stored-document.ts";
+import { isCounterexample, kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
+import { appPlanSchema } from "../../service/plan.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { listReplayedLockTests } from "../lock/tests.ts";
-import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import { type CommandRequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
-import { counterexamplePath, prepareSimulationReplay, type ReplayRequest } from "../simulation/replay.ts";
+import { counterexamplePath, prepareSimulationReplay } from "../simulation/replay.ts";
 import { prepareCounterexampleReplay } from "./counterexample.ts";
 import { describeDefectReplay, findDefectOfPlanFile, putReplayedDefectFirst } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
@@ -53,7 +55,7 @@ export const replayOptionTable = {
   allowFaultsOnExternal,
   virtual,
   real,
-  network: { ...appOptions.network, group: "Servers", whenAbsent: "same as the stored run" },
+  ...sandboxOptions,
   inspect,
   inspectPort,
   break: breakAtFaults,
@@ -96,19 +98,15 @@ export async function prepareReplayRun(
       "--inspect and --break work only in virtual time, where a breakpoint also stops the clock. Remove --real.",
     );
   const redisBin = resolveOptionPath(values.redisBin, origins.redisBin, context);
-  if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
-    throw invalidOptionsError(
-      `--network private is for a service or a simulation, and ${named ?? path} is neither. Remove the option.`,
-    );
   switch (kind) {
     case "simulation":
       if (values.redis.length > 0) throw invalidOptionsError("A simulation starts its own Redis: remove --redis.");
-      return replayInNetwork(
+      return prepareSimulationReplay(
         {
           ...output,
           path,
           debugging,
-          network: values.network,
+          network: isSetByUser(origins.network) ? values.network : undefined,
           real: values.real ? { redisBin, runtime: values.runtime } : undefined,
         },
         cwd,
@@ -125,19 +123,15 @@ export async function prepareReplayRun(
   }
 }
 
-function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
-  const needs = {
-    ...readNetworkIsolationOptions(readCounterexample(request.path, cwd).simulation.app, request.network),
-    ...(request.real && { redis: request.real }),
-  };
-  if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
-    throw invalidOptionsError(
-      "This replay has a private network, which neither a debugger nor a container can join. If the database setup does not connect to any of your own servers, add --network host.",
-    );
-  return {
-    ...prepareSimulationReplay(request, cwd),
-    record: (io) => runWithOptionalNetworkIsolation("counterexample", request, io, needs),
-  };
+/** The options of `harness app` in a stored plan or counterexample. Undefined if it has none, or if the replay will reject the file. */
+export function findStoredApp(named: string | undefined, cwd: string): Readonly<Record<string, unknown>> | undefined {
+  return tryOr(() => {
+    const { kind, path } = findStored(named, cwd);
+    if (kind === "simulation") return readCounterexample(path, cwd).simulation.app;
+    if (kind !== "app plan") return undefined;
+    const { given } = expandSecretPlaceholders(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
+    return given && { ...given.options, command: given.command };
+  }, undefined);
 }
 
 /** Resolves the argument of `harness replay` to a file, and detects which kind of counterexample or plan it contains. */

@@ -1,13 +1,13 @@
 import { invalidOptionsError } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
 import { isFolderOrGlob } from "./list.ts";
 import { prepareDistributedSearch, readRemoteAgentOptions } from "./on-agents.ts";
 import { makeSimulationRequest, type SimulationOptions, type SimulationRequest } from "./request.ts";
+import { recordSimulationRun } from "./run.ts";
 import { makeSimulationSuiteRequest, runSimulationsLocally } from "./suite.ts";
 
 export interface PreparedSimulations extends PreparedRun {
@@ -37,9 +37,7 @@ export async function prepareSimulations(
     : await makeSimulationSuiteRequest(texts, options, context);
   const plan = "members" in request ? { simulations: request.members.map(planSearch) } : planSearch(request);
   const recordLocally = (io: CommandIo) =>
-    "members" in request
-      ? runSimulationsLocally(request, io)
-      : runWithOptionalNetworkIsolation("simulation", request, io, readNetworkIsolationOptions(request.simulation.app));
+    "members" in request ? runSimulationsLocally(request, io) : recordSimulationRun(request, io);
   const record = agents ? prepareDistributedSearch(request, agents, context.cwd) : recordLocally;
   return { request, planText: () => `${JSON.stringify(plan, null, 2)}\n`, record };
 }

@@ -3,6 +3,7 @@ import { isSetByUser, type ResolvedOptions, shellQuote } from "../../core/config
 import { invalidOptionsError } from "../../core/errors.ts";
 import { chooseFaults } from "../../jobs/virtual/faults.ts";
 import type { Shard } from "../../results/shards.ts";
+import { sandboxOptions } from "../../sandbox/options.ts";
 import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
@@ -14,7 +15,12 @@ import { type KnownCounterexample, parseSimulationCounterexample } from "./count
 import { findSimulation, type NamedSimulation, type StoredSimulation } from "./find.ts";
 
 const { lock: _, call: __, ...searchOptions } = exploreOptions;
-export const simulationOptionTable = { ...searchOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export const simulationOptionTable = {
+  ...searchOptions,
+  ...sandboxOptions,
+  ...knownFindingsOptions,
+  ...commonOptions,
+} as const;
 
 export type SimulationOptions = ResolvedOptions<typeof simulationOptionTable>;
 

@@ -18,6 +18,7 @@ import {
 } from "../../core/load-module.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
+import { outside } from "../../sandbox/current.ts";
 import type { Declaration } from "../environment/project.ts";
 import type { CrdtRef } from "../plan.ts";
 import {
@@ -469,9 +470,9 @@ function commonField(one: Field, other: Field): Field {
  * @param spec the package and version, such as `yjs@13.5.0`
  * @throws UnavailableError if npm cannot install it
  */
-async function installedPackage(spec: string, cache = cacheFolder()): Promise<string> {
+export async function installedPackage(spec: string, cache = cacheFolder()): Promise<string> {
   const folder = join(cache, "packages", spec.replaceAll("/", "+"));
-  if (!existsSync(folder)) await install(spec, folder);
+  if (!existsSync(folder)) await (outside.call?.("installPackage", spec) ?? install(spec, folder));
   return pathToFileURL(join(folder, "package.json")).href;
 }
 

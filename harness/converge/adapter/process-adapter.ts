@@ -1,4 +1,4 @@
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,8 +12,10 @@ import type {
   Stamp,
 } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
-import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { UsageError } from "../../core/errors.ts";
 import { tryParseJson } from "../../core/try-or.ts";
+import { spawnUserHelper } from "../../sandbox/programs.ts";
+import { makePipes } from "./named-pipes.ts";
 
 export interface ProcessAdapterOptions {
   /** The program and its arguments: `["python3", "replica.py"]`. */
@@ -258,7 +260,7 @@ export class LinePipe {
       const both = openSync(output, constants.O_RDWR);
       this.output = openSync(output, constants.O_RDONLY);
       const childOutput = openSync(output, constants.O_WRONLY);
-      this.child = spawn(command[0]!, command.slice(1), {
+      this.child = spawnUserHelper(command[0]!, command.slice(1), {
         stdio: [childInput, childOutput, "inherit"],
         cwd,
       });
@@ -315,20 +317,6 @@ export class LinePipe {
     }
     closeSync(this.input);
     closeSync(this.output);
-  }
-}
-
-function makePipes(...paths: readonly string[]): void {
-  try {
-    execFileSync("mkfifo", ["-m", "600", ...paths]);
-  } catch (error) {
-    throw new UnavailableError(
-      `Replicas that run in a separate process need named pipes, but mkfifo failed: ${messageOf(error)}`,
-      {
-        code: "NO_PIPES",
-        cause: error,
-      },
-    );
   }
 }
 

@@ -9,13 +9,7 @@ import { UnavailableError } from "../errors.ts";
 import { resolveDistFile } from "../folders.ts";
 import { awaitWithTimeout } from "../waiting.ts";
 import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
-import {
-  identifyProcess,
-  listUserProcesses,
-  RUN_ID_VARIABLE,
-  signalProcess,
-  withProcessMarker,
-} from "./process-identity.ts";
+import { identifyProcess, listUserProcesses, RUN_ID_VARIABLE, signalProcess } from "./process-identity.ts";
 
 /**
  * A separate process that cleans up after a run. When the main process exits, even by `kill -9`, their pipe closes. The
@@ -196,10 +190,6 @@ export function spawnSupervised(
   }
   return child;
 }
-
-/** Spawns a user's program so that it and all its descendants, even daemons, are killed when the run ends. */
-export const spawnUserProgram: typeof spawnSupervised = (supervisor, ...program) =>
-  withProcessMarker(supervisor.runId, () => spawnSupervised(supervisor, ...program), supervisor.group);
 
 /** Ends all programs of the user that still run, with everything that they started. */
 export function killUserPrograms({ runId, group }: Supervisor): void {

@@ -1,7 +1,8 @@
 // Decides how many faults can be tested in parallel, each on its own copy of the program and its servers.
+
 import { availableParallelism } from "node:os";
 import { hasProcFileSystem } from "../../core/process-state.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../../sandbox/current.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import type { Profile } from "../infer/profile.ts";
 import type { ResourceUsage } from "./footprint.ts";

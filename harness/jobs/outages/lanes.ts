@@ -2,7 +2,7 @@
 
 import { reservePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../../sandbox/current.ts";
 import { findTimetable } from "../../service/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
 import type { Outside } from "./outside.ts";

@@ -12,7 +12,7 @@ import { definePostgresRestart, refuseLogin } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import { watchStatements } from "../../postgres/statement-watch.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../../sandbox/current.ts";
 import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {

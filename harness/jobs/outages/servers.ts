@@ -37,8 +37,6 @@ export interface AppServerOptions {
   /** The fake wall clock for these servers and their workers. If undefined, they use the system clock. */
   clock: MovedClock | undefined;
   baselineKeys: KeysLeftByBaseline;
-  /** Called with each address at which the program can reach Redis. */
-  onListen(address: { host: string; port: number }): void;
   /** Reserves a port, so that nobody else takes it while a fault has closed its listener. */
   takePort(): Promise<number>;
   supervisor: Supervisor;
@@ -119,8 +117,6 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       ),
     ),
   );
-  const announced = [...nodes.map(({ address }) => address), ...(sentinelGroup?.sentinels ?? [])];
-  for (const address of [...addressesOf.flat(), ...announced]) options.onListen(address);
   const postgres =
     options.gateway && (await proxyPostgres(options.gateway, proxy, namePostgresNode(nodes.length), sources, options));
 
@@ -148,7 +144,6 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     try {
       const listen = { host: "127.0.0.1", port };
       await proxy.addNode({ name: node.name, upstream: upstreamOf(node.direct), listen, ...shared });
-      options.onListen(listen);
       return true;
     } catch (error) {
       if (/EADDRINUSE/.test(messageOf(error))) return false;
@@ -204,7 +199,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       if (!(await hasRedisDataAtPort(DEFAULT_REDIS_PORT))) return;
       throw new UsageError(
         `A Redis server that contains data is running on port ${DEFAULT_REDIS_PORT}. If your program hard-codes this port, it would process the jobs stored there. ` +
-          "Stop that Redis during the test, or add --network private. Or, if your program reads the Redis address from REDIS_URL or from --env, add --listen 0.",
+          "Stop that Redis during the test, or leave out --network host. Or, if your program reads the Redis address from REDIS_URL or from --env, add --listen 0.",
         { code: "PORT_IN_USE" },
       );
     },

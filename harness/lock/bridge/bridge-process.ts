@@ -1,10 +1,10 @@
-import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { z } from "zod";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { spawnUserHelper } from "../../sandbox/programs.ts";
 import { reportStderr } from "./stderr.ts";
 
 /**
@@ -51,7 +51,7 @@ export function startLanguageBridgeProcess(
   { onReport, onFailure }: BridgeListeners,
 ): Promise<LanguageBridgeProcess> {
   const env = { ...process.env, REDIS_URL: formatUrl(node), REDIS_HOST: node.host, REDIS_PORT: String(node.port) };
-  const child = spawn(program, args, { env });
+  const child = spawnUserHelper(program, args, { env });
   let stderr = "";
   let isClosing = false;
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => {

@@ -16,6 +16,7 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
+import { normalizeHostPort } from "../../core/host-names.ts";
 import { type ConnectDestination, type ConnectOverride, interceptConnect } from "../../core/intercept-connect.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
 import { registerSecret } from "../../core/secrets.ts";
@@ -25,6 +26,7 @@ import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../f
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
 import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
+import { allowRunServer } from "../../sandbox/current.ts";
 import { measureBestCase } from "../benchmark/best-case.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
@@ -103,6 +105,8 @@ export class LockWorker {
   /** Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to `connect`. */
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
+    for (const { host, port } of [...assignment.lockNodes, assignment.queueNode, assignment.witnessNode])
+      allowRunServer(normalizeHostPort(host, port));
     stopRedirectingConnections();
     const { lock } = assignment.arm;
     const workloads = isBuiltInWorkload(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;

@@ -1,14 +1,15 @@
 // Keeps tested programs away from the real servers named in the user's environment and `.env` files:
 //
 // 1. Each address variable is overridden to point to a test server. Loaders such as dotenv do not change variables that are set.
-// 2. The run is rejected if an address cannot be redirected, or if a command would overwrite the variables from a file.
-// 3. For undetected addresses, `guard.ts` restricts Node's connections, and `private-network.ts` isolates any program.
+// 2. With `--network host`, the run is rejected if an address cannot be redirected, or if a command would overwrite the variables from a file.
+// 3. The sandbox refuses all other addresses, and `watch.ts` then stops the run.
 
+import { statSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
 import { type EnvFile, findEnvFiles, includeNpmScripts, splitWords } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
-import { normalizeHostPort } from "../../core/host-names.ts";
-import { isInPrivateNetwork } from "../namespaces.ts";
+import { tryOr } from "../../core/try-or.ts";
+import { currentSandbox, isNetworkIsolated } from "../current.ts";
 import {
   type EnvVariables,
   findServerAddressVariables,
@@ -41,25 +42,25 @@ export const SERVER_DISPLAY_NAMES = { postgres: "PostgreSQL", redis: "Redis" } a
 
 export const userServerAccessError = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
 
-/** The endpoints and socket files that the options name, and that the programs may therefore use. */
-export function listAllowedEndpoints({ commands, given = {}, allowed = [] }: Project): string[] {
-  const recognised = findServerAddressVariables({ ...given, commands: commands.join(" ") }).flatMap(
+/** The endpoints and socket files of the Redis and PostgreSQL servers that the options name, and that the programs may therefore use. */
+export function listNamedServers({ commands, given = {} }: Pick<Project, "commands" | "given">): string[] {
+  const endpoints = findServerAddressVariables({ ...given, commands: commands.join(" ") }).flatMap(
     ({ endpoints }) => endpoints,
   );
-  const written = Object.entries(given).flatMap(([name, value = ""]) => {
-    const [, host, port] = /^([^\s/]+):(\d+)$/.exec(value) ?? [];
-    if (host) return normalizeHostPort(host, Number(port));
+  const sockets = Object.entries(given).flatMap(([, value = ""]) => {
     const path = /^(?:(?:\w+\+)?unix:\/\/)?(\/[^?]+)/.exec(value)?.[1];
-    // For PostgreSQL, a HOST variable names the folder that contains the Unix socket, so add the socket's path too.
-    if (path && name.endsWith("HOST")) return [path, join(path, `.s.PGSQL.${given.PGPORT ?? 5432}`)];
-    return path ?? [];
+    // For PostgreSQL, a HOST variable names the folder that contains the Unix socket.
+    return path === undefined ? [] : [path, join(path, `.s.PGSQL.${given.PGPORT ?? 5432}`)].filter(isSocket);
   });
-  return [...recognised, ...written, ...allowed];
+  // An endpoint with a placeholder is one of the run's own.
+  return [...endpoints.filter((endpoint) => /^([\w.-]+|\[[\da-f:]+\]):\d+$/.test(endpoint)), ...sockets];
 }
+
+const isSocket = (path: string): boolean => tryOr(() => statSync(path).isSocket(), false);
 
 export function findUserServerAddresses(project: Project): UserServerAddress[] {
   const { cwd, environment, commands, given = {} } = project;
-  const named = listAllowedEndpoints(project);
+  const named = [...listNamedServers(project), ...(project.allowed ?? []), ...(currentSandbox()?.allowed ?? [])];
   const isOwn = (endpoint: string) => !named.includes(endpoint);
   const files = findEnvFiles(cwd, includeNpmScripts(commands, cwd), { ...environment, ...given });
   return [undefined, ...files].flatMap((file) =>
@@ -90,7 +91,7 @@ const LOADS_IN_SHELL = /^(\.|source|export|eval|xargs)$/;
 
 /** @throws UsageError if one of the user's server addresses cannot be redirected to a test server */
 export function assertAddressesRedirectable(addresses: readonly UserServerAddress[], { cwd, commands }: Project): void {
-  if (isInPrivateNetwork()) return;
+  if (isNetworkIsolated()) return;
   const unsupported = addresses.find(({ isInUse, redirect }) => isInUse && !redirect);
   if (unsupported) {
     const { label, kind, variable } = unsupported;

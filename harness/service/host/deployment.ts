@@ -13,8 +13,8 @@ import type { Gateway } from "../../postgres/gateway.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
-import { isInPrivateNetwork } from "../../sandbox/namespaces.ts";
-import type { ConnectionGuard } from "../../sandbox/servers/guard.ts";
+import { isInPrivateNetwork } from "../../sandbox/current.ts";
+import type { ServerWatch } from "../../sandbox/servers/watch.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
 import { Databases } from "../data/data.ts";
 import type { Database } from "../effect-lists.ts";
@@ -42,7 +42,7 @@ export interface IsolatedEnvironment {
   testVariables?: Environment;
   database: Database | undefined;
   gateway: Gateway | undefined;
-  guard: Pick<ConnectionGuard, "allow" | "check">;
+  guard: Pick<ServerWatch, "check">;
   stopped: AbortSignal;
   close(): Promise<void>;
 }
@@ -258,7 +258,6 @@ export class Deployment {
         socket.destroy(new Error("Redis offers no TLS"));
       });
     }, wantedPort);
-    this.surroundings.guard.allow({ host: LOOPBACK, port });
     return port;
   }
 

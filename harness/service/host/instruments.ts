@@ -1,9 +1,11 @@
 // What every real run adds to the user's processes: routes to the stubs, and a hook in Node that reports the source line of each request.
+
 import { chmodSync } from "node:fs";
 import { resolveDistFile } from "../../core/folders.ts";
 import { isPackageInstalled } from "../../core/installed.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import { listUnisolatedPrograms } from "../../sandbox/servers/unguarded.ts";
+import { currentSandbox } from "../../sandbox/current.ts";
+import { runsOnlyNode } from "../../sandbox/programs.ts";
 import { type AppPlan, listRoles } from "../plan.ts";
 import { StubRouter, type StubRouterOptions } from "../providers/stub-router.ts";
 import { toScenarioError } from "../scenario/load.ts";
@@ -36,12 +38,11 @@ export class Instruments {
   constructor({ plan, cwd, supervisor, fail, ...routing }: InstrumentOptions) {
     const folder = makeSupervisedTempFolder(supervisor);
     chmodSync(folder, 0o755);
-    const commands = listRoles(plan).map(({ command }) => command.join(" "));
-    const isNodeOnly = listUnisolatedPrograms({ commands, cwd }).length === 0;
+    const isNodeOnly = listRoles(plan).every(({ command }) => runsOnlyNode(command, cwd));
     this.ports = routing.ports;
     this.outside = new StubRouter({
       ...{ ...routing, folder, isNodeOnly },
-      allowedPorts: plan.allowedPorts ?? [],
+      allowed: [...(currentSandbox()?.allowed ?? (plan.allowedPorts ?? []).map((port) => `localhost:${port}`))],
       usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });

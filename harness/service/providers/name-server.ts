@@ -1,8 +1,9 @@
 // The DNS server of a private network. It leads programs in any language to the default stubs, even if they ignore HTTP_PROXY, as SMTP clients do.
+
 import { createSocket, type Socket } from "node:dgram";
 import dns from "dns-packet";
 import { tryOr } from "../../core/try-or.ts";
-import { STUB_ADDRESS } from "../../sandbox/namespaces.ts";
+import { STUB_ADDRESS } from "../../sandbox/private-network.ts";
 
 const DNS_PORT = 53;
 

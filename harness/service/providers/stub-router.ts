@@ -7,7 +7,8 @@ import { delimiter, join } from "node:path";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
-import { isInPrivateNetwork, STUB_ADDRESS } from "../../sandbox/namespaces.ts";
+import { isInPrivateNetwork } from "../../sandbox/current.ts";
+import { STUB_ADDRESS } from "../../sandbox/private-network.ts";
 import { SENDMAIL_REFUSALS_VARIABLE, SENDMAIL_SCRIPT } from "../../sandbox/sendmail.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
@@ -30,7 +31,8 @@ export interface StubRouterOptions {
   usesNodemailer: boolean;
   /** Whether all processes are Node, whose preloaded hook reaches the default stubs without a proxy. */
   isNodeOnly: boolean;
-  allowedPorts: readonly number[];
+  /** The endpoints of the servers that the user named, which get no stub. */
+  allowed: readonly string[];
   /** Called when the service contacts a host that has no stub. */
   onUnstubbedHost(host: string): void;
   /** Receives errors thrown by the user's stub code. */
@@ -155,7 +157,7 @@ export class StubRouter {
           mail: await redirect(ANY_MAIL_HOST),
           refusalsFile: this.refusalsFile,
           sendmail: this.sendmail,
-          allowedPorts: this.options.allowedPorts,
+          allowed: this.options.allowed,
         }
       : undefined;
     // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its source line.

@@ -62,7 +62,7 @@ function replaceConnect(): void {
       if (path) handle.dial("localhost", portsOfPaths.get(path) ?? Number.NaN);
       else handle.dial(host || "localhost", Number(port));
     };
-    return { to, afterConnectCall: dial };
+    return { to, afterConnectCall: dial, isSimulated: true };
   });
   // Node's `resetAndDestroy` accepts only native handles, so reimplement it for simulated ones.
   prototype.resetAndDestroy = function (this: Internals) {

@@ -7,7 +7,7 @@ import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import { hostname } from "node:os";
 import { TLSSocket } from "node:tls";
-import { LOOPBACK_HOST } from "../../../core/host-names.ts";
+import { LOOPBACK_HOST, normalizeHostPort } from "../../../core/host-names.ts";
 import { interceptConnect } from "../../../core/intercept-connect.ts";
 import { tryOr } from "../../../core/try-or.ts";
 import { MAIL_PORTS, OWN_STORES, TLS_MAIL_PORTS, UNSEEN_STORES } from "../../providers/known-ports.ts";
@@ -29,6 +29,7 @@ export function redirectHosts(redirects: readonly HostRedirect[], defaults?: Def
   // Give each stubbed host its own loopback address, so that it is still recognised if a client such as nodemailer resolves the name itself.
   const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
   function findAddress(host: string): string | undefined {
+    if (defaults?.allowed.some((endpoint) => endpoint.startsWith(`${host}:`))) return undefined;
     if (defaults && isOutside(host) && !net.isIP(host) && !hosts.includes(host)) hosts.push(host);
     const index = hosts.indexOf(host);
     return index < 0 ? undefined : `127.77.${index >> 7}.${1 + (index & 127)}`;
@@ -53,7 +54,7 @@ export function redirectHosts(redirects: readonly HostRedirect[], defaults?: Def
     const host =
       hosts.find((name) => findAddress(name) === destination.host) ?? String(destination.host || "localhost");
     const port = Number(destination.port);
-    if (defaults?.allowedPorts.includes(port) && !isOutside(host)) return undefined;
+    if (defaults?.allowed.includes(normalizeHostPort(host, port))) return undefined;
     const [redirect = defaults && chooseDefault(defaults, host, port)] = [`${host}:${port}`, host].flatMap((name) =>
       redirects.filter(({ place }) => place === name),
     );

@@ -17,8 +17,8 @@ export interface DefaultRedirects {
   refusalsFile: string;
   /** The program that the process starts in place of any `sendmail`. */
   sendmail: string;
-  /** The ports of localhost at which the user's own servers may be reached. */
-  allowedPorts: readonly number[];
+  /** The endpoints (`host:port`) of the servers that the user named. */
+  allowed: readonly string[];
 }
 
 export interface PreloadSettings {

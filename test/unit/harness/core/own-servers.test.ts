@@ -10,7 +10,6 @@ import {
   findUserServerAddresses,
   redirectAddressesToTestServers,
 } from "../../../../harness/sandbox/servers/own-servers.ts";
-import { warnOfUnisolatedPrograms } from "../../../../harness/sandbox/servers/unguarded.ts";
 
 // These tests only rewrite text, and open no connections.
 function projectWith(files, { folder = ".", ...more } = {}) {
@@ -127,22 +126,6 @@ test.each([
   expect(redactSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
 });
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: The references end here.
-
-test.each([
-  ["cd api && PORT=1 node server.js > log 2>&1", undefined],
-  ["npx knex migrate:latest", undefined],
-  ["node seed.js && psql -c 'a; b' | /usr/bin/python3 load.py", "psql, python3"],
-  ["npx prisma migrate deploy", "prisma"],
-  ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
-  ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
-])(
-  "a warning names the programs in a command that could still reach the user's real servers (`%s`: %s)",
-  (command, names) => {
-    expect(warnOfUnisolatedPrograms({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(
-      names,
-    );
-  },
-);
 
 test.each([
   ["sh: 4: ip: not found", {}, "iproute2"],

@@ -7,6 +7,7 @@ import { MODES } from "../../../fixtures/hopeless/modes.ts";
 const WITHOUT_VERDICT = "agent worker proxy lab bench accept report export list schema doctor scan init completion";
 const NO_MODES = {
   output: "json quiet color printConfig dryRun showOutput write inspect break",
+  "what the program may reach": "sandbox",
   "shipped subjects only": "zoo selfTest",
   "more or fewer faults and rules":
     "renews copies overlap symmetry bail allowFaultsOnExternal allowSaturation real strict allowInconclusive force gateUnpaired calibrate",

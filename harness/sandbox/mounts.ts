@@ -1,0 +1,107 @@
+// The shell script that isolates the files of a mount namespace:
+//
+// 1. Every mount becomes read-only.
+// 2. An overlay covers the project, the home folder and the temporary folder. Its upper layer is in memory, and ends with the namespace.
+// 3. The folders that the user or Holdfast may really change are mounted over that.
+import { existsSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { join, relative } from "node:path";
+import { shellLiteral as quote } from "../core/config/option.ts";
+import { listFolder } from "../core/env-files.ts";
+import { currentSandbox, SANDBOX_FILES, type SandboxSettings } from "./current.ts";
+import { isWithin, resolveLinks } from "./guard/files.ts";
+
+/** The kernel's own file systems hold no user data. */
+const OF_KERNEL = /^\/(proc|sys|dev)(\/|$)/;
+
+interface Mount {
+  path: string;
+  isWritable: boolean;
+}
+
+function listMounts(): Mount[] {
+  const decode = (path: string) =>
+    path.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
+  return [...readFileSync("/proc/self/mountinfo", "utf8").matchAll(/^(?:\S+ ){4}(\S+) (r[ow])/gm)].map(
+    ([, path, mode]) => ({ path: decode(path!), isWritable: mode === "rw" }),
+  );
+}
+
+/**
+ * The folders to overlay in place of this one. An overlay would hide the mounts below it, such as a container's volume for
+ * node_modules. So a folder that has some stays read-only, and its subfolders get the overlays.
+ */
+function splitAtMounts(folder: string, mounts: readonly Mount[]): string[] {
+  if (OF_KERNEL.test(folder)) return [];
+  if (!mounts.some(({ path }) => path !== folder && isWithin(path, folder))) return [folder];
+  return listFolder(folder).flatMap((entry) =>
+    entry.isDirectory() ? splitAtMounts(join(folder, entry.name), mounts) : [],
+  );
+}
+
+const byDepth = (a: { path: string }, b: { path: string }): number => a.path.length - b.path.length;
+
+export function writeMountScript(settings: SandboxSettings, sockets: readonly string[]): string {
+  const mounts = listMounts();
+  const real = [...settings.writable, ...sockets].filter((path) => existsSync(path));
+  const covered = [...new Set(settings.protected)].filter((path) => existsSync(path));
+  // A folder needs no overlay of its own if the nearest rule around it is another overlay.
+  const nearestAround = (path: string) =>
+    [...real, ...covered]
+      .filter((other) => other !== path && isWithin(path, other))
+      .sort((a, b) => b.length - a.length)[0];
+  const outermost = covered.filter((path) => !real.includes(path) && !covered.includes(nearestAround(path) ?? ""));
+  const isFolder = (path: string) => statSync(path).isDirectory();
+  const overlays = outermost.filter(isFolder).flatMap((folder) => splitAtMounts(folder, mounts));
+  const steps = [
+    ...real.map((path, at) => ({ path, line: `mount -nc --rbind real${at} ${quote(path)}` })),
+    ...outermost
+      .filter((path) => !isFolder(path) || !overlays.includes(path))
+      .map((path) => ({ path, line: `protect ${quote(path)}` })),
+    ...overlays.map((path, at) => ({
+      path,
+      line: `overlay ${quote(path)} ${at} ${(statSync(path).mode & 0o7777).toString(8)}`,
+    })),
+  ];
+  const layers = quote(join(settings.folder, SANDBOX_FILES.layers));
+  return [
+    'protect() { mount -n --rbind "$1" "$1" && mount -n -o remount,bind,ro "$1"; }',
+    // Before Linux 5.11, only root can mount an overlay. The folder is then read-only.
+    `overlay() {
+      mkdir -m "$3" "upper$2" "work$2" && ln -s "$1" "lower$2"
+      mount -nc -t overlay overlay -o "lowerdir=lower$2,upperdir=upper$2,workdir=work$2$attributes" "$1" 2> /dev/null || protect "$1"
+    }`,
+    'attributes=$(grep -q " 4294967295$" /proc/self/uid_map || echo ,userxattr)',
+    `mount -n -t tmpfs -o mode=755 layers ${layers}`,
+    `cd ${layers}`,
+    ...real.map(
+      (path, at) => `${isFolder(path) ? "mkdir" : ": >"} real${at}; mount -nc --rbind ${quote(path)} real${at}`,
+    ),
+    ...[
+      ...new Set(mounts.filter(({ path, isWritable }) => isWritable && !OF_KERNEL.test(path)).map(({ path }) => path)),
+    ].map(
+      // A mount that this user cannot reach needs no protection.
+      (path) => `mount -n -o remount,bind,ro ${quote(path)} 2> /dev/null || [ ! -r ${quote(path)} ]`,
+    ),
+    ...steps.sort(byDepth).map(({ line }) => line),
+  ].join("\n");
+}
+
+/** The files below this folder that the sandbox's processes have written or deleted, apart from packages and caches. */
+export function listChangedFiles(folder: string): string[] {
+  const settings = currentSandbox();
+  if (settings?.files !== "layered") return [];
+  const layers = join(settings.folder, SANDBOX_FILES.layers);
+  const real = resolveLinks(folder);
+  const walk = (upper: string, lower: string): string[] =>
+    listFolder(upper)
+      .filter(({ name }) => !/^(\.|node_modules$|__pycache__$)/.test(name))
+      .flatMap((entry) => {
+        const [changed, path] = [join(upper, entry.name), join(lower, entry.name)];
+        return entry.isDirectory() ? walk(changed, path) : [path];
+      });
+  return readdirSync(layers)
+    .filter((name) => name.startsWith("lower"))
+    .flatMap((name) => walk(join(layers, name.replace("lower", "upper")), readlinkSync(join(layers, name))))
+    .filter((path) => isWithin(path, real))
+    .map((path) => relative(real, path));
+}

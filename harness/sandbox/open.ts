@@ -1,0 +1,115 @@
+// The one launcher of the user's code: it starts a process of Holdfast in a new sandbox. All that this process starts inherits it.
+import { chmodSync, copyFileSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
+import { homedir, tmpdir } from "node:os";
+import { join } from "node:path";
+import { persistentCacheFolder, resolveDistFile } from "../core/folders.ts";
+import { type NodeChild, startNodeChild } from "../core/node-child.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { SANDBOX_FILES, type SandboxSettings } from "./current.ts";
+import { type ForwardedEndpoint, forwardPorts, listForwardedEndpoints, reach } from "./forwarded-ports.ts";
+import { resolveLinks } from "./guard/files.ts";
+import { addGuardOption } from "./guard/processes.ts";
+import { writeMountScript } from "./mounts.ts";
+import { findNamespaceLauncher } from "./namespaces.ts";
+import { writeNetworkScript } from "./private-network.ts";
+
+/** What the code in a sandbox may reach. All paths are absolute. */
+export interface SandboxPolicy {
+  network: "private" | "host";
+  /** The endpoints, as `normalizeHostPort` writes them, and the socket paths that the user named. */
+  allowed: readonly string[];
+  /** The existing files and folders that may really be changed. */
+  writable: readonly string[];
+  /** The project's folders, whose changes are thrown away, like those of the home folder. */
+  protected: readonly string[];
+  /** Files that the run must be able to write. They are real only if there is no layer. */
+  scratchFiles: readonly string[];
+  /** The option for which Holdfast itself needs the machine's network, such as `--toxiproxy`. */
+  sharesNetworkFor?: string | undefined;
+}
+
+export interface OpenSandbox extends NodeChild {
+  settings: SandboxSettings;
+  /** The endpoints for which the process must call `handOverPorts`. */
+  forwarded: readonly ForwardedEndpoint[];
+  closePorts(): void;
+}
+
+/** The path of a Unix socket has at most 104 bytes, and PostgreSQL's is two temporary folders deep. */
+const LONGEST_TEMP_FOLDER = 40;
+
+/** Starts one of Holdfast's built files in a sandbox. The supervisor removes the sandbox's folder. */
+export async function openSandbox(entry: string, policy: SandboxPolicy, supervisor: Supervisor): Promise<OpenSandbox> {
+  const isPrivate = policy.network === "private";
+  const launcher =
+    isPrivate && policy.sharesNetworkFor
+      ? `${policy.sharesNetworkFor} needs this machine's network. With --network host, namespaces can still protect your files.`
+      : findNamespaceLauncher(isPrivate);
+  const hasNamespaces = typeof launcher !== "string";
+  const folder = makeFolder(supervisor);
+  const scratchFolders = policy.scratchFiles.map((file) => join(file, ".."));
+  const resolveAll = (paths: readonly (string | undefined)[]) =>
+    paths.flatMap((path) => (path ? resolveLinks(path) : []));
+  const settings: SandboxSettings = {
+    folder,
+    ownerPid: process.pid,
+    network: isPrivate && !hasNamespaces ? "guarded" : policy.network,
+    files: hasNamespaces ? "layered" : "guarded",
+    whyGuarded: hasNamespaces ? undefined : launcher,
+    allowed: policy.allowed.map((target) => (target.startsWith("/") ? resolveLinks(target) : target)),
+    writable: resolveAll([
+      folder,
+      persistentCacheFolder(),
+      ...policy.writable,
+      ...(hasNamespaces ? [] : policy.scratchFiles),
+    ]),
+    protected: resolveAll([
+      ...policy.protected,
+      ...(hasNamespaces ? [homedir(), tmpdir(), "/tmp", ...scratchFolders] : []),
+    ]),
+    distFolder: realpathSync(resolveDistFile("")),
+  };
+  writeFileSync(join(folder, SANDBOX_FILES.settings), JSON.stringify(settings));
+  const forwarded = settings.network === "private" ? await keepReachable(listForwardedEndpoints(settings.allowed)) : [];
+  const sockets = settings.allowed.filter((target) => target.startsWith("/"));
+  const writeSetup = () =>
+    [writeMountScript(settings, sockets), ...(isPrivate ? [writeNetworkScript(settings, forwarded)] : [])].join("\n");
+  const started = startNodeChild(entry, {
+    name: "The sandbox",
+    supervisor,
+    launcher: hasNamespaces ? launcher(writeSetup()) : [],
+    outputs: ["inherit"],
+    env: {
+      ...process.env,
+      PWD: process.cwd(),
+      TMPDIR: folder,
+      NODE_OPTIONS: addGuardOption(folder, process.env.NODE_OPTIONS),
+      // npm would write its log to the home folder, and ask the registry for updates.
+      npm_config_logs_dir: folder,
+      npm_config_update_notifier: "false",
+    },
+  });
+  return { ...started, settings, forwarded, closePorts: forwardPorts(started.child, forwarded) };
+}
+
+function makeFolder(supervisor: Supervisor): string {
+  const folder = makeSupervisedTempFolder(
+    supervisor,
+    realpathSync(tmpdir()).length > LONGEST_TEMP_FOLDER ? "/tmp" : tmpdir(),
+  );
+  // Under root, PostgreSQL and some programs switch to another user, who needs a temporary folder too, but may not list it.
+  const isRoot = process.getuid?.() === 0;
+  const share = (name: string, mode: number) => isRoot && chmodSync(join(folder, name), mode);
+  share("", 0o1733);
+  for (const name of [SANDBOX_FILES.ports, SANDBOX_FILES.servers, SANDBOX_FILES.layers]) mkdirSync(join(folder, name));
+  writeFileSync(join(folder, SANDBOX_FILES.refusals), "");
+  share(SANDBOX_FILES.refusals, 0o622);
+  copyFileSync(resolveDistFile("harness/sandbox/guard.cjs"), join(folder, SANDBOX_FILES.guard));
+  return folder;
+}
+
+/** A forwarded port accepts every connection. So a server that is down is not forwarded, and its clients get their usual error. */
+async function keepReachable(endpoints: readonly ForwardedEndpoint[]): Promise<ForwardedEndpoint[]> {
+  const sockets = await Promise.all(endpoints.map(reach));
+  return endpoints.filter((_, at) => sockets[at]?.destroy());
+}
