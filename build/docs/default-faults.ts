@@ -94,8 +94,8 @@ const explanations: Record<DefaultFaultName, Explanation> = {
 export function defaultFaultsSection(): string {
   const rows = DEFAULT_FAULTS.map((name) => {
     const { effect, source } = explanations[name];
-    const { isStepped, isTimed = true, inSearch, isRare } = getSituation(name);
-    const ways = [isStepped && "stepped", isTimed && "timed", inSearch && "virtual"].filter(Boolean).join(", ");
+    const { runners = ["timed"], inSearch, isRare } = getSituation(name);
+    const ways = [...runners, inSearch && "virtual"].filter(Boolean).join(", ");
     return [code(name), ways, effect, isRare ? `only some setups: ${source}` : source];
   });
   return [

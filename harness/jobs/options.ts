@@ -23,6 +23,9 @@ const WORK_HELP_GROUP = "Work";
 const FAULTS_HELP_GROUP = "Faults";
 const REDIS_HELP_GROUP = "Redis";
 
+export const ASSUME_VALUES =
+  "idempotency-keys=HOST, shared-key=CALL, harmless=CALL, fallback=CALL, throws-after-retries or no-effects; or job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, which no- negates";
+
 export const appOptions = {
   workers: option({
     group: PROGRAM_HELP_GROUP,
@@ -131,7 +134,7 @@ export const appOptions = {
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
     summary:
-      "Delivery guarantee: whether a fault may lose or duplicate a job. A graceful shutdown must never lose or duplicate an accepted job. Without an effect option, the one call in flight may be repeated unless you type exactly-once",
+      "Delivery guarantee: whether a fault may lose or duplicate a job. A graceful shutdown must never lose or duplicate an accepted job. A call in flight to a provider without idempotency keys may be repeated, unless you type exactly-once",
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",
@@ -163,11 +166,10 @@ export const appOptions = {
 
   assume: listOption({
     group: PROPERTIES_HELP_GROUP,
-    type: stringParser("GUESS"),
+    type: stringParser("FACT"),
     split: false,
-    examples: ["job-lock=lock:*", "no-job-names"],
-    summary:
-      "Override what Holdfast infers about the program: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. Prefix no- to negate one",
+    examples: ["idempotency-keys=mail.example", "no-job-names"],
+    summary: `Declare a fact about the program: ${ASSUME_VALUES}`,
   }),
 
   start: option({
@@ -199,7 +201,7 @@ export const appOptions = {
   jobOptions: option({
     group: WORK_HELP_GROUP,
     type: stringParser("JSON"),
-    whenAbsent: "BullMQ's defaults; in the worker test, 3 attempts; with --effect-sql, 50 attempts 2 s apart",
+    whenAbsent: "those of the producer in your source code",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
   }),

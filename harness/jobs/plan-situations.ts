@@ -6,15 +6,12 @@ import { invalidOptionsError } from "../core/errors.ts";
 import { type AppPlan, listSteppedFaults, type PlannedSituation } from "../service/plan.ts";
 import { UNSEEN_STORES } from "../service/providers/known-ports.ts";
 import type { appOptions } from "./options.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "./situations.ts";
+import { canRun, DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "./situations.ts";
 
 type Options = OptionValues<typeof appOptions>;
 
 export const REDELIVER_FAULT = "redeliver";
 export const SKIP_PER_STEP_KILLS_ASSUMPTION = "no-restorable-state";
-
-/** Listing these faults with `redeliver` makes duplicates after a worker pause or crash fail the run. By default they are tolerated. */
-const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
 
 export const isFaultRequested = ({ faults, onlyFaults, skipFaults }: Options, fault: DefaultFaultName): boolean =>
   faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
@@ -24,23 +21,12 @@ const hasQueue = ({ start, bullmq, http }: Options): boolean => (start ?? bullmq
 const hasEffectOption = ({ effect, effectFile, effectCommand, effectSql, effectHttp }: Options): boolean =>
   (effect ?? effectFile ?? effectCommand ?? effectSql ?? effectHttp) !== undefined;
 
-const namesStubFault = ({ onlyFaults }: Options): boolean => onlyFaults.some((name) => getSituation(name).needsStubs);
-
-/** Whether the user said what to check. Beside a provider's fault, `--recover-within` is only that fault's deadline. */
+/** Whether the user said what to check. */
 export const hasOwnCheck = (values: Options): boolean =>
-  hasEffectOption(values) ||
-  (values.check ?? values.never[0]) !== undefined ||
-  (values.recoverWithin !== undefined && !namesStubFault(values));
-
-function namesOnlyRedelivery(values: Options): boolean {
-  const belongsToIt = (fault: string) =>
-    fault === REDELIVER_FAULT || (!hasOwnCheck(values) && STRICT_REDELIVERY_FAULTS.includes(fault));
-  return values.onlyFaults.includes(REDELIVER_FAULT) && values.onlyFaults.every(belongsToIt);
-}
+  hasEffectOption(values) || (values.check ?? values.never[0] ?? values.recoverWithin) !== undefined;
 
 /** Whether the run mainly steps through one job, for which two workers suffice. */
-export const isWorkerTest = (values: Options): boolean =>
-  hasQueue(values) && !values.redis && (!hasOwnCheck(values) || namesStubFault(values) || namesOnlyRedelivery(values));
+export const isWorkerTest = (values: Options): boolean => hasQueue(values) && !values.redis && !hasOwnCheck(values);
 
 /** Explains why one job cannot be put through this situation step by step. Undefined if it can. */
 function explainUnstepped(values: Options, fault: DefaultFaultName): string | undefined {
@@ -61,8 +47,9 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
     : "--start has no {id}, so this fault is tested only if you list it in --only-faults";
 }
 
+/** Chooses a row's runners. The choice never depends on the other rows, so naming another fault cannot weaken this one. */
 function planSituation(values: Options, fault: DefaultFaultName): PlannedSituation | [] {
-  const { isStepped, isTimed = true } = getSituation(fault);
+  const [isStepped, isTimed] = [canRun(fault, "stepped"), canRun(fault, "timed")];
   const isNamed = values.onlyFaults.includes(fault);
   const obstacle = isStepped && explainUnstepped(values, fault);
   if (obstacle && isNamed && !isTimed)
@@ -85,19 +72,17 @@ function planSituation(values: Options, fault: DefaultFaultName): PlannedSituati
 export function planSituations(
   values: Options,
 ): Pick<AppPlan, "situations" | "hasStubs" | "redelivery" | "killsAtEachStep" | "workerFaults"> {
-  const { onlyFaults, network } = values;
   const situations = DEFAULT_FAULTS.filter((fault) => isFaultRequested(values, fault)).flatMap((fault) =>
     planSituation(values, fault),
   );
   const stepped = listSteppedFaults({ situations });
-  const isAlone = namesOnlyRedelivery(values);
   const isOnlyStepped = stepped.length > 0 && situations.every(({ runs }) => !runs.includes("timed"));
   return {
-    situations: isAlone ? onlyFaults.map((fault) => ({ fault, runs: ["stepped"] })) : situations,
-    hasStubs: network === "private",
-    redelivery: isAlone ? "alone" : stepped.includes(REDELIVER_FAULT) ? "first" : undefined,
+    situations,
+    hasStubs: values.network === "private",
+    redelivery: stepped.includes(REDELIVER_FAULT) ? "first" : undefined,
     killsAtEachStep: hasEffectOption(values) && stepped.includes("worker-kill"),
-    workerFaults: isOnlyStepped && !isAlone ? stepped : undefined,
+    workerFaults: isOnlyStepped ? stepped : undefined,
   };
 }
 

@@ -2,19 +2,20 @@
 // findings, the report and the reference all come from it. Its keys are the names of the default faults.
 import type { CommandFaultName } from "../contracts/search-faults.ts";
 
+/** `stepped` puts one job through a situation step by step, and compares it with control runs. `timed` injects a fault while many jobs run. */
+export type Runner = "stepped" | "timed";
+
 export interface Situation {
   /** The situation as a clause. It completes a title, as in "A job is lost if its worker crashes". */
   when: string;
-  /** True if one job is put through the situation step by step, and compared with control runs. */
-  isStepped?: true;
-  /** False if no timed trial, which injects a fault while many jobs run, can bring the situation about. */
-  isTimed?: false;
+  /** The runners that can bring the situation about on real processes. By default, only `timed` can. */
+  runners?: readonly Runner[];
   /** True if the situation is a stub's fault, or is judged by the calls that stubs receive. */
   needsStubs?: true;
   /** The simulated faults that bring the situation about under `--virtual`. Absent if it needs real processes. */
   inSearch?: readonly CommandFaultName[];
   isRedisOnly?: true;
-  /** True if only some production setups have the situation. Unless the user names it, it cannot fail a real run, and simulations skip it. */
+  /** True if only some production setups have the situation. Unless the user names it, harm in it is UNKNOWN, and simulations skip it. */
   isRare?: true;
 }
 
@@ -47,16 +48,20 @@ const SITUATIONS = {
   // Killing a real Redis loses all its data, which happens only in deployments without persistence.
   "redis-kill": { when: "Redis restarts without its data", isRedisOnly: true, isRare: true },
   "worker-clock": { when: "a worker's clock is wrong", inSearch: ["worker-clock"] },
-  "worker-terminate": { when: "its worker gets SIGTERM", isStepped: true, inSearch: ["worker-terminate"] },
+  "worker-terminate": {
+    when: "its worker gets SIGTERM",
+    runners: ["stepped", "timed"],
+    inSearch: ["worker-terminate"],
+  },
   "worker-stop": { when: "its worker is paused", inSearch: ["worker-stop"] },
-  "worker-kill": { when: "its worker crashes", isStepped: true, inSearch: ["worker-kill"] },
+  "worker-kill": { when: "its worker crashes", runners: ["stepped", "timed"], inSearch: ["worker-kill"] },
   reset: { when: "a connection breaks", inSearch: ["reset", "lose-reply"] },
   partition: { when: "a reply arrives late", inSearch: ["partition", "delay-reply"] },
   "redis-pause": { when: "Redis hangs", isRedisOnly: true },
-  redeliver: { when: "it is delivered twice", isStepped: true, isTimed: false },
-  "provider-error": { when: "the provider refuses a call", isStepped: true, isTimed: false, needsStubs: true },
-  "provider-reply-lost": { when: "the provider's reply is lost", isStepped: true, isTimed: false, needsStubs: true },
-  "second-job": { when: "a different job runs", isStepped: true, isTimed: false, needsStubs: true },
+  redeliver: { when: "it is delivered twice", runners: ["stepped"] },
+  "provider-error": { when: "the provider refuses a call", runners: ["stepped"], needsStubs: true },
+  "provider-reply-lost": { when: "the provider's reply is lost", runners: ["stepped"], needsStubs: true },
+  "second-job": { when: "a different job runs", runners: ["stepped"], needsStubs: true },
 } satisfies Record<string, Situation>;
 
 export type DefaultFaultName = keyof typeof SITUATIONS;
@@ -67,6 +72,9 @@ export const DEFAULT_FAULTS = Object.keys(SITUATIONS) as [DefaultFaultName, ...D
 /** Looks up a row. A fault of the user's own `--faults` may have none, and is then described by its name. */
 export const getSituation = (name: string): Situation =>
   Object.hasOwn(SITUATIONS, name) ? SITUATIONS[name as DefaultFaultName] : { when: `the fault ${name} is injected` };
+
+export const canRun = (name: string, runner: Runner): boolean =>
+  (getSituation(name).runners ?? ["timed"]).includes(runner);
 
 /** Lists the default faults that are implemented with the given virtual-time fault. */
 export const listDefaultFaultsImplementedBy = (part: string): DefaultFaultName[] =>

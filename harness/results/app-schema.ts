@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { assumptionSchema } from "../verdict/property.ts";
 import { commonResultFields, findingSchema, sourceExcerptSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
 import { singleSimulationResultSchema, timelineEntrySchema } from "./simulation-schema.ts";
@@ -72,8 +73,16 @@ const crashStepSchema = z.object({
     "wrong content",
     "key reused",
   ]),
-  /** What the outcome depends on, as clauses such as `mail.example honours the key`. */
+  /** What the outcome depends on, as clauses such as `mail.example honours the key`. New results have `assumptions` instead. */
   conditions: z.array(z.string()).optional(),
+  /** What must be true for the outcome to be harmless, whether or not the user has declared it. */
+  assumptions: z.array(assumptionSchema).optional(),
+  /** The calls that the job made only after a provider's fault. */
+  extraCalls: z.array(z.string()).optional(),
+  /** True if the provider had accepted the call, and the job made `extraCalls` as well, as if it had not. */
+  hasFallenBack: z.boolean().optional(),
+  /** If a call was repeated after its provider had forgotten the key: how long that provider remembers one. */
+  keyWindowMs: z.number().optional(),
   /** True if a call was repeated that was not in flight when the fault hit. */
   repeatsEarlierCalls: z.boolean().optional(),
   /** The status with which the provider refused calls: 503, 429, or 451 for SMTP. */
@@ -148,7 +157,7 @@ const workerTestSchema = z.object({
       state: z.enum(["passed", "failed", "not guaranteed", "not tested", "not applicable"]),
       /** What became of the job, such as `once` or `lost at step 3`. */
       outcome: z.string(),
-      /** What the outcome depends on, as clauses such as `mail.example honours the key`. */
+      /** The undeclared assumptions of the outcome, such as `mail.example honours the key`. They make the verdict UNKNOWN. */
       conditions: z.array(z.string()).optional(),
     }),
   ),

@@ -18,6 +18,8 @@ export interface SeenEffect extends Partial<Omit<OutsideEffect, "identity">> {
   text: string;
   /** The key by which the receiver recognises a repetition. */
   key?: string | undefined;
+  /** When a stub received the call, by the moved clock. */
+  atMs?: number;
   /** True if the same call came again with the same key. That repeat is not listed. */
   wasRepeated?: boolean;
   /** True if the provider answered with an error, because it knew the key. */

@@ -27,6 +27,8 @@ const workSchema = z.discriminatedUnion("from", [
     prefix: z.string().optional(),
     data: z.string(),
     jobOptions: z.record(z.string(), z.unknown()).optional(),
+    /** The source file from which `jobOptions` were read. Absent if the user typed them. */
+    producerFile: z.string().optional(),
     ...addedOneByOne,
   }),
   /** An HTTP request for each job. */
@@ -56,7 +58,12 @@ const effectSourceSchema = z.discriminatedUnion("in", [
   z.object({ in: z.literal("sql"), query: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("requests"), identity: requestIdentitySchema }),
   /** The calls to stubs that name their job at this place. The timed trials learn it, if they have no effect option. */
-  z.object({ in: z.literal("calls"), place: z.string() }),
+  z.object({
+    in: z.literal("calls"),
+    place: z.string(),
+    /** Set if these calls carry a key that their host is not known to honour. */
+    assumedHost: z.string().optional(),
+  }),
 ]);
 export type EffectSource = z.infer<typeof effectSourceSchema>;
 
@@ -121,7 +128,7 @@ export const appPlanSchema = z.object({
   tests: z.string().optional(),
   /** How long reused processes are watched after an answer. */
   backgroundWithinMs: z.number().optional(),
-  /** A job is delivered twice on reused processes: before the trials, or instead of them. Absent: never. */
+  /** Set if a job is delivered twice on reused processes. Only stored plans of earlier releases have `alone`. */
   redelivery: z.enum(["first", "alone"]).optional(),
   /** Whether `worker-kill` tries every step of one job. Absent: the plan has only timed kills. */
   killsAtEachStep: z.boolean().optional(),

@@ -138,13 +138,9 @@ export function workerHeadline({ rows }: WorkerTest, failsWithoutFault: boolean)
   if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
   if (failsWithoutFault) return "The job went wrong without any fault.";
   const tolerated = rows.filter(({ state }) => state === "not guaranteed");
-  const conditions = describeConditions(rows.flatMap((row) => row.conditions ?? []));
-  // A provider's refusals end after one attempt, or after a few seconds.
-  const wasRefused = rows.some(({ fault, state }) => fault === "provider-error" && state === "passed");
-  const outage = wasRefused ? " It is lost if refusals outlast its retries." : "";
-  if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}${conditions}.${outage}`;
+  if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}.`;
   const outcomes = [
     ...new Set(tolerated.map(({ outcome }) => escapeAndTruncate(outcome.replace(/ at step \d+$/, "")))),
   ];
-  return `The job was ${outcomes.join(" or ")} in ${tolerated.length} of ${all}, but only where once is not guaranteed.${conditions && ` Otherwise it took effect once${conditions}.`}${outage}`;
+  return `The job was ${outcomes.join(" or ")} in ${tolerated.length} of ${all}, but only where once is not guaranteed.`;
 }

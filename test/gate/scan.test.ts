@@ -34,7 +34,7 @@ describe("a worker", () => {
         "jobs/run.js": 'import "./mail.ts";',
         "jobs/mail.ts": `${BULLMQ} import * as names from "../names"; new Worker<Mail>(names.Queues.Mail, send);`,
       },
-      `app --bullmq mail --job-name welcome --data '{"to":"user{id}@example.com","kind":"new"}' --job-options '{"attempts":5,"backoff":2000}' -- npm run worker`,
+      `app --bullmq mail --job-name welcome --data '{"to":"user{id}@example.com","kind":"new"}' -- npm run worker`,
     ],
     [
       "factories, and a watcher",
@@ -46,7 +46,7 @@ describe("a worker", () => {
         "main.js": `const { serve, open } = require("./make");
           serve({ queue: "bills" }, (job) => job.data.orderId); open("bills").add("shop-bills", order);`,
       },
-      `app --bullmq shop-bills --data '{"orderId":"{id}"}' --job-options '{"attempts":1}' -- node -r dotenv/config main.js`,
+      `app --bullmq shop-bills --data '{"orderId":"{id}"}' -- node -r dotenv/config main.js`,
     ],
     [
       "NestJS in a workspace",
@@ -64,7 +64,7 @@ describe("a worker", () => {
             order() { this.queue.add("charge", {}, { attempts: 2 }); }
           }`,
       },
-      `(cd apps/api && npm run build && app --bullmq pay --job-name charge --job-options '{"attempts":2}' --postgres db/schema.sql -- npm run start:prod)`,
+      `(cd apps/api && npm run build && app --bullmq pay --job-name charge --postgres db/schema.sql -- npm run start:prod)`,
     ],
     [
       "classes that the project exports again",

@@ -2,8 +2,8 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { folderForTest } from "../support/run-harness.ts";
-import { runMailer, runWorkerTest } from "../support/run-worker-test.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { DECLARED_KEYS, runMailer, runWorkerTest } from "../support/run-worker-test.ts";
 
 const QUICK = ["--background-within", "500ms"];
 
@@ -33,9 +33,31 @@ test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', 
   expect([exitCode, rows], text).toEqual([0, ["passed: once", "not guaranteed: repeated"]]);
   expect(text).toContain("reply is lost repeated (once is not guaranteed)");
   expect(text).toContain("PASSED The job was repeated in 1 of 2 situations, but only where once is not guaranteed.");
-  expect(text).toContain("Otherwise it took effect once, if your producer sets 3 attempts");
-  expect(text).toContain("It is lost if refusals outlast its retries.");
   expect(text).toContain("Plain SMTP does not recognize a repeated mail");
+});
+
+test("a pass that rests on assumptions is UNKNOWN, and the printed options settle it", async () => {
+  const run = (...more) =>
+    startHarness(
+      [
+        ...["app", "--bullmq", "mail", "--only-faults", "provider-reply-lost", "--out", folderForTest()],
+        ...QUICK,
+        ...more,
+        ...["--", "node", "mailer.mjs", "plain", "key"],
+      ],
+      "test/fixtures/jobs",
+    );
+  const { exitCode, stdout } = await run();
+  expect(exitCode, stdout).toBe(2);
+  const printed = /^ +(--assume idempotency-keys=mail.example --job-options .*)/m.exec(stdout)[1];
+  const settled = await run(...printed.replaceAll("'", "").split(" "));
+  expect(settled.exitCode, settled.stdout).toBe(0);
+});
+
+test("a repeated call in flight fails if its provider has keys", async () => {
+  const options = ["--only-faults", "provider-reply-lost", ...DECLARED_KEYS, ...QUICK];
+  const { exitCode, rows, text } = await runMailer("postpones http", ...options);
+  expect([exitCode, rows], text).toEqual([1, ["failed: repeated"]]);
 });
 
 test("a finding points to the original TypeScript line even if the worker's loader compiles the file in memory", async () => {

@@ -54,11 +54,18 @@ async function run(variables, flags = [...ONLY, ...WORKER], moreSql = "") {
   );
   const result = JSON.parse(stdout || "{}");
   const limits = result.limits?.map(({ message }) => message.split(":", 1)[0]);
-  return { ...result, cwd, exitCode, stderr, limits, said: JSON.stringify(result.properties) ?? stderr };
+  const { counterexample, further } = result.redelivery ?? result;
+  return {
+    ...result,
+    counterexample,
+    further,
+    cwd,
+    exitCode,
+    stderr,
+    limits,
+    said: JSON.stringify(result.properties) ?? stderr,
+  };
 }
-
-const LEASE = `"idempotent" breaks if the job's own lock expires`;
-const DEATH = '"idempotent" breaks if a worker dies after another has skipped its job';
 
 describe("delivering a queued job twice", () => {
   test.each([
@@ -93,15 +100,18 @@ describe("delivering a queued job twice", () => {
   });
 
   test.each([
-    ["QUEUE=table STYLE=claim", []],
-    ["QUEUE=bullmq STYLE=lock-and-check", [LEASE, DEATH]],
-    ["QUEUE=list STYLE=lock-for-ever", [LEASE, DEATH]],
-    ["QUEUE=list STYLE=wait-for-lock", [LEASE]],
+    ["QUEUE=table STYLE=claim", ""],
+    ["QUEUE=bullmq STYLE=lock-and-check", "worker-stop,worker-kill"],
+    ["QUEUE=list STYLE=lock-for-ever", "worker-stop,worker-kill"],
+    ["QUEUE=list STYLE=wait-for-lock", "worker-stop"],
     // The pause is many times longer than this 700 ms lease.
-    ["QUEUE=table STYLE=wait-for-lock LEASE_MS=700", [LEASE]],
-  ])("passes the idempotent worker %s, and lists what is not guaranteed", async (variables, expected) => {
-    const { exitCode, said, limits } = await run(variables);
-    expect([exitCode, limits], said).toEqual([0, expected]);
+    ["QUEUE=table STYLE=wait-for-lock LEASE_MS=700", "worker-stop"],
+  ])("the worker %s passes only without the faults '%s'", async (variables, faults) => {
+    const strict = await run(variables);
+    expect(strict.exitCode, strict.said).toBe(faults ? 1 : 0);
+    const others = "second-job,worker-kill,worker-terminate,provider-error,provider-reply-lost";
+    const { exitCode, said } = await run(variables, ["--skip-faults", [others, faults || []].flat().join(), ...WORKER]);
+    expect(exitCode, said).toBe(0);
   });
 
   test.each([
@@ -154,7 +164,7 @@ create trigger note after ${events} on jobs for each row execute function note()
   });
 
   test("fails a worker whose lock expires during a requested worker-stop pause, but allows a duplicate under --guarantee at-least-once", async () => {
-    const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
+    const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", "--bail", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);
     expect([allowed.exitCode, allowed.limits]).toEqual([
@@ -167,7 +177,14 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=call", 1],
     ["STYLE=call-with-key", 0],
   ])("requires an idempotency key on external calls (%s exits with %i)", async (variables, expected) => {
-    const { exitCode, said } = await run(variables, [...ONLY, "--scenario", "post.mjs", ...WORKER]);
+    const { exitCode, said } = await run(variables, [
+      ...ONLY,
+      "--scenario",
+      "post.mjs",
+      "--assume",
+      "idempotency-keys=post.example",
+      ...WORKER,
+    ]);
     expect(exitCode, said).toBe(expected);
   });
 
@@ -223,10 +240,10 @@ describe("the job redelivery test on real processes", () => {
     expect(redelivery.counterexample.message).toContain("its effect once too often");
   });
 
-  test("reports duplicates on a custom queue as 'not guaranteed', and lets the run continue", async () => {
+  test("fails a duplicate on a custom queue, and lets the run continue", async () => {
     const effect = ["--effect-sql", "select parcel from labels", "--listen", "0"];
-    const { limits, jobs, said } = await run("QUEUE=list STYLE=check", [...effect, ...trials, ...WORKER]);
-    expect(limits, said).toEqual(['"idempotent" breaks if your queue delivers the job again']);
+    const { exitCode, jobs, said } = await run("QUEUE=list STYLE=check", [...effect, ...trials, ...WORKER]);
+    expect(exitCode, said).toBe(1);
     expect(jobs.done).toBeGreaterThan(0);
   });
 

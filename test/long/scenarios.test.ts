@@ -45,9 +45,9 @@ test("a scenario search finds an ignored error from an external service, except 
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);
   expect(calm.text).toContain("✓ serializable");
-  expect(calm.text).toContain("Assumed: pay.example honours idempotency keys");
+  expect(calm.text).toContain("passes only if pay.example honours idempotency keys");
   expect(calm.text).not.toContain("✓ atomic");
-  expect(calm.exitCode).toBe(0);
+  expect(calm.exitCode).toBe(2);
 });
 
 test("an external call that is retried after a timeout fails as a duplicate, unless --guarantee is at-least-once", async () => {

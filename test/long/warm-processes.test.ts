@@ -4,11 +4,11 @@ import { describe, expect, test, vi } from "vitest";
 import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
 import { findPython } from "../support/interpreters.ts";
 
-test("a lock that expires while its holder is paused is reported as 'not guaranteed', and fails only if the worker-stop fault is requested", async () => {
+test("data that only an expiring lock protects fails, unless pauses are ruled out", async () => {
   const { play } = makeService();
-  const { exitCode, limits } = await play("locked", ...FIXED, "--skip-faults", "reset", "--skip-faults", "worker-kill");
-  expect([exitCode, limits[0].message]).toEqual([0, expect.stringContaining("if a lease expires")]);
-  expect((await play("locked", ...FIXED, "--only-faults", "worker-stop")).exitCode).toBe(1);
+  const options = [...FIXED, "--skip-faults", "reset,worker-kill"];
+  expect((await play("locked", ...options)).exitCode).toBe(1);
+  expect((await play("locked", ...options, "--skip-faults", "worker-stop")).exitCode).toBe(0);
 });
 
 test("a service with an in-process mutex passes with one worker and fails with two", async () => {

@@ -26,6 +26,7 @@ test.each([
   ["rateLimit", "provider-error", "lost after 429", "Treat 429 like a 5xx"],
   ["retries", "provider-error", "lost", "Throw when the call fails"],
   ["patient", "provider-error", "lost", "Throw when the call fails"],
+  ["fallsBack", "provider-reply-lost", "repeated", "Fall back only after"],
   ["list", "worker-kill", "repeated", "marker after each"],
 ])("the worker %s fails under %s, and its fix passes", async (handler, fault, outcome, fix) => {
   const broken = await runOrders(handler, fault, false);
@@ -93,24 +94,17 @@ test("one key for two calls of a job fails without any fault", async () => {
   expect(text).toContain("reuses an idempotency key with other content without any fault");
 });
 
-test("a pass that needs an unknown host's keys has no tick", async () => {
-  const options = ["--bullmq", "mail", "--job-options", '{"attempts":2}', "--only-faults", "provider-reply-lost"];
-  const { exitCode, text } = await runWorkerTest(options, "node mailer.mjs plain key");
-  expect(exitCode, text).toBe(0);
-  expect(text).toContain("reply is lost once, if mail.example honours the key");
-  expect(text).toContain("1 of 1 situation, if mail.example honours the key.");
-  expect(text).not.toMatch(/✓ once|Assumed/);
-});
-
 test.each([
-  ["sameFee", "second-job", "if two jobs need only one POST api.resend.com/emails, whose key they share."],
-  ["refunds", "provider-error", "its extra POST api.stripe.com/*/refunds is harmless."],
-  ["alerts", "provider-error", "its extra POST slack.com/api/chat.postMessage is harmless."],
-])("the pass of %s states what only its author can judge", async (handler, fault, condition) => {
-  const { exitCode, text } = await runOrders(handler, fault, false);
-  expect(exitCode, text).toBe(0);
-  expect(text.split("PASSED")[1]).toContain(condition);
+  ["sameFee", "second-job", "shared-key=POST api.resend.com/emails"],
+  ["refunds", "provider-error", "harmless=POST api.stripe.com/*/refunds"],
+  ["fallsBack", "provider-error", "fallback=POST api.postmarkapp.com/email"],
+])("%s is UNKNOWN under %s until its author declares %s", async (handler, fault, declaration) => {
+  const { exitCode, text } = await runOrders(handler, fault, true);
+  expect(exitCode, text).toBe(2);
+  expect(text).toContain(`--assume '${declaration}'`);
   expect(text).not.toContain("✓ once");
+  const declared = await runOrders(handler, fault, true, "--assume", declaration);
+  expect(declared.exitCode, declared.text).toBe(0);
 });
 
 test("a finding of two jobs can be replayed", async () => {

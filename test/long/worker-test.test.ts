@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { findPythonWithCelery, findSidekiq } from "../support/interpreters.ts";
 import { folderForTest } from "../support/run-harness.ts";
-import { runMailer, runWorkerTest } from "../support/run-worker-test.ts";
+import { DECLARED_KEYS, runMailer, runWorkerTest } from "../support/run-worker-test.ts";
 
 vi.setConfig({ testTimeout: 900_000 });
 
@@ -20,7 +20,7 @@ test.each([
   ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED]],
   ["logsAttempts twoKeys prefix abrupt", Array(7).fill(ONCE)],
 ])("harness app passes the correct mail worker '%s' under every fault", async (traits, expected) => {
-  const { exitCode, rows, text } = await runMailer(traits);
+  const { exitCode, rows, text } = await runMailer(traits, "--assume", "harmless=POST alerts.example/page");
   expect([exitCode, rows], text).toEqual([0, expected]);
 });
 
@@ -185,7 +185,7 @@ test.runIf(python)("Celery's defaults lose a mail if the SMTP server refuses it 
 });
 
 test.runIf(python)("Celery passes with late acknowledgements, retries and an idempotency key", async () => {
-  const { exitCode, text } = await runCelery("--env", "FIXED=1");
+  const { exitCode, text } = await runCelery("--env", "FIXED=1", ...DECLARED_KEYS);
   expect(exitCode, text).toBe(0);
 });
 

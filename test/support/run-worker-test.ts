@@ -2,13 +2,30 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { folderForTest, startHarness } from "./run-harness.ts";
 
+const RETRIES = ["--job-options", '{"attempts":4,"backoff":1000}'];
+export const DECLARED_KEYS = ["mail.example", "sms.example"].flatMap((host) => [
+  "--assume",
+  `idempotency-keys=${host}`,
+]);
+
 /**
  * Runs `harness app` on a worker in test/fixtures/jobs. `rows` has each row as `state: outcome`, without a step's number.
  * @param interruptAt sends SIGTERM once the progress matches this
  */
 export async function runWorkerTest(options: string[], command: string, interruptAt?: RegExp) {
   const out = folderForTest();
-  const words = ["app", "--out", out, "--env", "PYTHONDONTWRITEBYTECODE=1", ...options, "--", ...command.split(" ")];
+  const retries = options.includes("--bullmq") && !options.includes("--job-options") ? RETRIES : [];
+  const words = [
+    "app",
+    "--out",
+    out,
+    "--env",
+    "PYTHONDONTWRITEBYTECODE=1",
+    ...retries,
+    ...options,
+    "--",
+    ...command.split(" "),
+  ];
   const run = startHarness(words, resolve("test/fixtures/jobs"));
   run.stderr.on("data", (text) => interruptAt?.test(String(text)) && !run.killed && run.kill("SIGTERM"));
   const { exitCode, stdout, stderr } = await run;
@@ -24,5 +41,8 @@ export async function runWorkerTest(options: string[], command: string, interrup
   };
 }
 
-export const runMailer = (traits: string, ...options: string[]) =>
-  runWorkerTest(["--bullmq", "mail", ...options], `node mailer.mjs ${traits}`);
+/** The providers' keys are declared for the mailers that send one. */
+export function runMailer(traits: string, ...options: string[]) {
+  const declared = /^\w+ (key|twoKeys|unchecked|picky|slow|named|tally)\b/.test(traits) ? DECLARED_KEYS : [];
+  return runWorkerTest(["--bullmq", "mail", ...declared, ...options], `node mailer.mjs ${traits}`);
+}

@@ -33,6 +33,10 @@ export async function validateAppOptions(
   const seed = values.seed ?? randomInt(2 ** 32);
   const effectFile = resolveOptionPath(values.effectFile, origins.effectFile, context);
   const plan = buildAppPlanFromOptions({ ...values, seed, effectFile }, command, mode);
+  if (plan.work.from === "bullmq" && !plan.work.jobOptions) {
+    const { findProducerOptions } = await import("../scan/producer-options.ts");
+    Object.assign(plan.work, findProducerOptions(context.cwd, plan.work.queue, plan.work.jobName));
+  }
   const configured = Object.keys(given).filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
   const requested = { given, configured, plan, cwd: context.cwd };
 

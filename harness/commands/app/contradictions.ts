@@ -3,7 +3,7 @@
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import type { appOptions } from "../../jobs/options.ts";
-import { hasOwnCheck } from "../../jobs/plan-situations.ts";
+import { hasOwnCheck, REDELIVER_FAULT } from "../../jobs/plan-situations.ts";
 import { type AppPlan, listCommands, listRoles, listSteppedFaults } from "../../service/plan.ts";
 import { type AppRunMode, modeRejectsOption } from "./modes.ts";
 
@@ -77,7 +77,7 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
         ] as const,
     ),
     [
-      stepsThroughJob && plan.redelivery !== "alone" && !plan.hasStubs && !hasOwnCheck(values),
+      stepsThroughJob && plan.workerFaults?.join() !== REDELIVER_FAULT && !plan.hasStubs && !hasOwnCheck(values),
       "With --network host, the worker test could reach your real providers. Leave out --network.",
     ],
     [
@@ -111,7 +111,7 @@ export class NothingToCheckError extends UsageError {}
 function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  if (plan.redelivery === "alone" || findsOwnEffects(plan)) return;
+  if (plan.workerFaults || findsOwnEffects(plan)) return;
   const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
   if (misplaced)
     throw new UsageError(

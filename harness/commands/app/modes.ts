@@ -181,7 +181,7 @@ export function chooseAppRunMode({ scenario, tests, virtual, start, bullmq }: Ra
 }
 
 /**
- * The `harness app` mode that runs many schedules on the same real processes. `--only-faults redeliver` also uses its search and
+ * The `harness app` mode that runs many schedules on the same real processes. The redelivery test also uses its search and
  * defaults.
  */
 export const REUSED_PROCESSES_MODE: AppRunMode = findMode("actions", false);

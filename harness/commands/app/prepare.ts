@@ -29,7 +29,6 @@ export interface PreparedAppRun extends PreparedRun {
 /** The functions that prepare each kind of `harness app` run. Search code is imported only when a run needs it. */
 const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedAppRun>> = {
   async trials(app) {
-    if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
     const request = await makeAppRequest(app);
     if (app.plan.redelivery || (needsFirstJob(app.plan) && !request.externalServer))
       request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);

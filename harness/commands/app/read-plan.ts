@@ -1,7 +1,9 @@
 import { z } from "zod";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../jobs/infer/guess.ts";
+import { ASSUME_VALUES } from "../../jobs/options.ts";
 import { planSituations } from "../../jobs/plan-situations.ts";
+import { DECLARATIONS } from "../../service/assumptions.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../service/plan.ts";
 import { parseTimetable } from "../../service/timetable.ts";
 import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
@@ -83,12 +85,9 @@ function readVariable(written: string): [string, string] {
 function readStatement(written: string): [string, boolean] {
   const name = written.replace(/^no-/, "");
   const isKnown = (known: string) => (known.endsWith("=") ? name.startsWith(known) && name !== known : name === known);
-  if (OVERRIDABLE_ASSUMPTION_NAMES.some(isKnown)) return [name, name === written];
-  throw badValue(
-    "assume",
-    written,
-    "write job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, or one of them after no-",
-  );
+  if (OVERRIDABLE_ASSUMPTION_NAMES.some(isKnown) && written !== "effects") return [name, name === written];
+  if (DECLARATIONS.some(isKnown) && name === written) return [name, true];
+  throw badValue("assume", written, `write ${ASSUME_VALUES}`);
 }
 
 /** The job rate that represents `--rate max`, because a JSON plan cannot store Infinity. */

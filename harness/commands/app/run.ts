@@ -3,10 +3,10 @@
 import { HarnessError } from "../../core/errors.ts";
 import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
 import { addSteppedRows, type WorkerObservations } from "../../jobs/result/worker-test.ts";
+import type { Runner } from "../../jobs/situations.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { matchesKnownFinding, selectAcceptedFindings } from "../../results/known.ts";
 import { formatProgramName, readFindingsAndCoverage } from "../../results/tested.ts";
-import { type AppPlan, isReadFromData, listSteppedFaults } from "../../service/plan.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
 import { describeUncomparedFiles, discardRunButKeepOutput } from "./output.ts";
@@ -16,23 +16,16 @@ import { runTimedRows, type TimedObservations } from "./timed.ts";
 const CONTINUES_AFTER_FAILURE =
   "The test has failed, and continues with the other faults. Ctrl-C reports the defects so far, and --bail stops at the first.";
 
-/**
- * Whether the timed trials must come first. Stepping runs one job dozens of times, which `--check` could take for duplicates, and it uses
- * up a producer that adds its jobs only once.
- */
-const needsUntouchedProgram = ({ check, work, effects }: AppPlan): boolean =>
-  check !== undefined || (work.from === "command" && !effects);
-
-/** Whether the crash at each step has observed the user's effect, so that timed kills would add nothing. */
-function coversTimedKills({ effects, check, never = [] }: AppPlan, { crashSteps, job }: WorkerObservations): boolean {
-  const isObserved = effects !== undefined && !(isReadFromData(effects) && job?.calls.length);
-  return (
-    isObserved &&
-    crashSteps?.isPartial !== true &&
-    crashSteps !== undefined &&
-    check === undefined &&
-    never.length === 0
-  );
+/** Lists the runners that the plan's rows name, in the order in which they run. The faults of `--faults` are timed. */
+function listRunners({ plan, redelivery: firstJob }: AppRequest): Runner[] {
+  const { situations = [], check, work, effects } = plan;
+  const named = new Set(situations.flatMap(({ runs }) => runs));
+  if (named.size === 0) named.add("timed");
+  if (firstJob) named.add("stepped");
+  // Stepping runs one job dozens of times, which `--check` could take for duplicates. It also uses up a producer that adds its jobs only once.
+  const needsUntouchedProgram = check !== undefined || (work.from === "command" && !effects);
+  const order: Runner[] = needsUntouchedProgram ? ["timed", "stepped"] : ["stepped", "timed"];
+  return order.filter((runner) => named.has(runner));
 }
 
 /** Runs `harness app`, and stores the result. */
@@ -42,7 +35,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const seen: WorkerObservations = { deliveries: {}, outcomes: {}, checkFailures: [], leftOut: [] };
     let timed: TimedObservations = { armRounds: [], faults: [], faultsReason: null };
-    const hasSteppedRows = listSteppedFaults(plan).length > 0 || request.redelivery !== undefined;
+    const runners = listRunners(request);
     function resultOf(interrupted?: string): AppResult {
       const { armRounds, leftOut = [], learned, sources, ...ofTrials } = timed;
       const meta = { ...run.envelope(), ...ofTrials, config, replay, replayAll, interrupted };
@@ -52,7 +45,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         sources,
         meta: { ...meta, leftOut: [...request.leftOut, ...leftOut, ...describeUncomparedFiles(plan, io.cwd)] },
       });
-      return hasSteppedRows ? addSteppedRows(result, plan, seen) : result;
+      return runners.includes("stepped") ? addSteppedRows(result, plan, seen) : result;
     }
     const known = selectAcceptedFindings(request.accepted ?? [], "app", [formatProgramName(plan.command, config.role)]);
     const listNewFindings = () =>
@@ -75,25 +68,24 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       return !request.bail;
     }
 
-    async function testStepped(): Promise<void> {
-      if (!hasSteppedRows || !continues()) return;
-      const { runSteppedRows } = await import("./stepped.ts");
-      await runSteppedRows({ request, redis: redis!, run, io, seen, saveProgress, continues });
-    }
-    async function testTimed(): Promise<void> {
-      if (plan.workerFaults) return;
-      if (continues())
-        timed = await runTimedRows({ request, redis, run, io, known, hasTestedKills: coversTimedKills(plan, seen) });
-      else if (request.bail) timed.leftOut = ["all trials (--bail)"];
-      // `harness check` reads the history by the stored plan.
-      run.folder.writePlan({ ...plan, ...timed.learned });
-    }
+    const runRows: Record<Runner, () => Promise<void>> = {
+      async stepped() {
+        const { runSteppedRows } = await import("./stepped.ts");
+        await runSteppedRows({ request, redis: redis!, run, io, seen, saveProgress, continues });
+      },
+      async timed() {
+        timed = await runTimedRows({ request, redis, run, io, known, seen });
+        // `harness check` reads the history by the stored plan.
+        run.folder.writePlan({ ...plan, ...timed.learned });
+      },
+    };
 
     run.folder.writePlan(plan);
     run.begin(resultOf);
     try {
-      for (const test of needsUntouchedProgram(plan) ? [testTimed, testStepped] : [testStepped, testTimed])
-        await test();
+      for (const runner of runners)
+        if (continues()) await runRows[runner]();
+        else if (runner === "timed" && request.bail) timed.leftOut = ["all trials (--bail)"];
     } catch (error) {
       if (error instanceof HarnessError && !io.signal.aborted) {
         discardRunButKeepOutput(error, run.folder, io.cwd);

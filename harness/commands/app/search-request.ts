@@ -1,6 +1,7 @@
 // Request building shared by both searches of `harness app`: in virtual time and on reused processes.
 import { relative } from "node:path";
 import { chooseFaults } from "../../jobs/virtual/faults.ts";
+import { chooseJobOptions } from "../../service/queues/job-options.ts";
 import { resolveCommandOptions } from "../request.ts";
 import { findSimulation } from "../simulation/find.ts";
 import { readShardOption, type SimulationRequest } from "../simulation/request.ts";
@@ -23,7 +24,11 @@ export async function makeAppFaultSearchRequest(
   const hasActions = mode.work === "actions";
   const hasNoFaults = values.faults.join() === "none";
   const effectFile = plan.effects?.in === "file" && { effectFile: [relative(context.cwd, plan.effects.path)] };
-  const app = extractServiceOptions({ ...plan.given.options, ...effectFile }, command);
+  // A counterexample keeps the job's options, even if its producer changes later.
+  const jobOptions =
+    plan.work.from === "bullmq" && (mode.isVirtual ? plan.work.jobOptions : chooseJobOptions(plan, "stepped"));
+  const ofJob = jobOptions && { jobOptions: [JSON.stringify(jobOptions)] };
+  const app = extractServiceOptions({ ...plan.given.options, ...effectFile, ...ofJob }, command);
   const { postgres: _, ...service } = app;
   parseServiceOptions(service, context.cwd, mode);
   const request = await resolveCommandOptions("app", appOptionTable, options, context, { seed });

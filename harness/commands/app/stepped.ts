@@ -5,7 +5,7 @@ import type { StagedFault } from "../../jobs/result/worker-findings.ts";
 import { isRequired, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
 import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
-import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
+import { failEachCall, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
 import { DefectiveJob, FailingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
@@ -109,11 +109,8 @@ async function injectFaults(
   noteCheckFailures(null);
   if (options.plan.check !== undefined && !checks.hasCommand)
     seen.leftOut.push("--check while one job is stepped (it fails after that job, even without a fault)");
-  const { effects } = prepared.job.recording.finished;
   seen.library = prepared.job.recording.library?.name;
   seen.leftOut.unshift(...describeDelayedJobs(prepared.job.recording));
-  if (effects.length > MAX_FAULTED_CALLS && seen.job?.calls.length)
-    seen.leftOut.push(`provider faults after the job's first ${MAX_FAULTED_CALLS} calls`);
   // SIGTERM comes last, because it ends the workers that the other situations share.
   for (const fault of faults.toSorted((a, b) => Number(a === "worker-terminate") - Number(b === "worker-terminate"))) {
     const { needsStubs, when } = getSituation(fault);

@@ -7,17 +7,20 @@ import { HarnessError } from "../../core/errors.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
-import {
-  type ExperimentOptions,
-  type ExperimentOutcome,
-  type ExperimentProgress,
-  runAppExperiment,
-} from "../../jobs/outages/experiment.ts";
+import { type ExperimentOutcome, type ExperimentProgress, runAppExperiment } from "../../jobs/outages/experiment.ts";
+import type { WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
-import { CRASH_IDS, listSteppedFaults, REDELIVERED_ID, roleOf } from "../../service/plan.ts";
+import {
+  type AppPlan,
+  CRASH_IDS,
+  isReadFromData,
+  listSteppedFaults,
+  REDELIVERED_ID,
+  roleOf,
+} from "../../service/plan.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
 import type { CommandIo } from "../io.ts";
 import { HISTORY_NOT_CHECKED_MESSAGE, type Run } from "../run.ts";
@@ -29,7 +32,9 @@ export interface TimedObservations extends ExperimentOutcome, Pick<AppResult, "f
   armRounds: readonly ArmRound[];
 }
 
-interface TimedRun extends Pick<ExperimentOptions, "hasTestedKills"> {
+interface TimedRun {
+  /** What the stepped rows have observed. */
+  seen: WorkerObservations;
   request: AppRequest;
   redis: RedisInstallation | undefined;
   run: Run<"app">;
@@ -37,8 +42,15 @@ interface TimedRun extends Pick<ExperimentOptions, "hasTestedKills"> {
   known: readonly FindingKey[];
 }
 
+/** Whether the crash at each step has observed the user's effect, so that timed kills would add nothing. */
+function coversTimedKills({ effects, check, never = [] }: AppPlan, { crashSteps, job }: WorkerObservations): boolean {
+  const isObserved = effects !== undefined && !(isReadFromData(effects) && job?.calls.length);
+  const isComplete = crashSteps !== undefined && !crashSteps.isPartial;
+  return isObserved && isComplete && check === undefined && never.length === 0;
+}
+
 /** Resolves with what was recorded, even if the run is interrupted. @throws HarnessError if the program cannot be tested */
-export async function runTimedRows({ request, run, io, ...options }: TimedRun): Promise<TimedObservations> {
+export async function runTimedRows({ request, run, io, seen, ...options }: TimedRun): Promise<TimedObservations> {
   const { plan } = request;
   const { folder } = run;
   const startedAtMonotonicNs = String(process.hrtime.bigint());
@@ -53,6 +65,7 @@ export async function runTimedRows({ request, run, io, ...options }: TimedRun): 
     decided = await runAppExperiment({
       ...request,
       ...options,
+      hasTestedKills: coversTimedKills(plan, seen),
       usedIds: stepped.includes("worker-kill") ? Math.max(...CRASH_IDS.batch) : request.redelivery ? REDELIVERED_ID : 0,
       startedAtMonotonicNs,
       cwd: io.cwd,

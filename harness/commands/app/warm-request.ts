@@ -1,5 +1,4 @@
 import { hasOwnCheck, isFaultRequested, REDELIVER_FAULT } from "../../jobs/plan-situations.ts";
-import { chooseJobOptions } from "../../service/queues/job-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import type { ValidatedAppCommand } from "./request.ts";
@@ -14,6 +13,7 @@ export async function makeReusedProcessRequest(app: ValidatedAppCommand): Promis
       redisBin: resolveOptionPath(values.redisBin, origins.redisBin, app.context),
       showOutput: values.showOutput,
       namedFaults: values.onlyFaults,
+      skippedFaults: values.skipFaults,
       redelivers: isFaultRequested(values, REDELIVER_FAULT),
     },
   };
@@ -25,17 +25,8 @@ const MAX_SEARCH_MS = 120_000;
 /** Builds the request for the first part of a test of jobs, which runs one job and redelivers it. */
 export async function makeRedeliveryRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
   const { plan, options } = app;
-  // Store the job's options, because a counterexample is replayed without this run's defaults.
-  const jobOptions = chooseJobOptions(plan);
-  const stored = { ...plan.given.options, ...(jobOptions && { jobOptions: [JSON.stringify(jobOptions)] }) };
-  const request = await makeReusedProcessRequest({
-    ...app,
-    plan: { ...plan, given: { ...plan.given, options: stored } },
-  });
-  const named = hasOwnCheck(options.values) ? options.values.onlyFaults : [];
-  // Naming the fault fails a job that is not idempotent in any queue. With an effect option, a crash shows whether the queue redelivers.
-  const namedFaults = plan.effects ? named : [REDELIVER_FAULT, ...named];
-  const hasTimeLimit = hasOwnCheck(options.values) && !named.includes(REDELIVER_FAULT);
+  const request = await makeReusedProcessRequest(app);
+  const hasTimeLimit = hasOwnCheck(options.values) && !options.values.onlyFaults.includes(REDELIVER_FAULT);
   return {
     ...request,
     // The redelivery test is nested in a `harness app` run, which handles the reports, the plan and the known findings.
@@ -43,6 +34,6 @@ export async function makeRedeliveryRequest(app: ValidatedAppCommand): Promise<S
     plan: undefined,
     accepted: [],
     search: { ...request.search, ...(hasTimeLimit && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
-    warm: { ...request.warm, namedFaults, redelivers: plan.redelivery !== undefined },
+    warm: { ...request.warm, redelivers: plan.redelivery !== undefined },
   };
 }

@@ -51,12 +51,12 @@ export async function searchOnReusedProcesses(
   options: SimulationSearchOptions,
   live: { listRoutes?(): FaultSearchResult["routes"] },
 ): Promise<FaultSearchResult> {
-  const { namedFaults = [], deliveries, jobPair, onFirstRun } = context;
+  const { namedFaults = [], skippedFaults, deliveries, jobPair, onFirstRun } = context;
   let { redelivers } = context;
   const own = {
     seed: options.seed,
 
-    killsSlowStarters: namedFaults.length > 0 || options.isTimeGiven,
+    killsSlowStarters: namedFaults.length > 0 || onFirstRun !== undefined || options.isTimeGiven,
     onTestsOpened(tests: RecordedRequestSource) {
       tests.knownNames = (options.known ?? []).flatMap(({ kind }) => kind ?? []);
       live.listRoutes = () => tests.listRecordedRoutes().map(createUntestedRouteRow);
@@ -71,7 +71,15 @@ export async function searchOnReusedProcesses(
       if (!redelivers && !jobPair) return NOTHING_SEARCHED;
     }
     const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
-    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, deliveries, jobPair, unrecorded });
+    const search = new ScenarioSearch(runner, {
+      ...options,
+      namedFaults,
+      skippedFaults,
+      redelivers,
+      deliveries,
+      jobPair,
+      unrecorded,
+    });
     live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;

@@ -37,6 +37,9 @@ class ProjectModule {
   }
 }
 
+/** Marks an object into which an unknown value was spread, so that a missing field may still be set. */
+export const HAS_UNKNOWN_FIELDS = Symbol("has unknown fields");
+
 /** Limits how many definitions and calls are followed for one value, because definitions may be circular. */
 const MAX_DEPTH = 12;
 
@@ -83,7 +86,7 @@ export class Constants {
           {},
           ...node.properties.map((one: SyntaxNode) =>
             one.type === "SpreadElement"
-              ? inner(one.argument)
+              ? (inner(one.argument) ?? { [HAS_UNKNOWN_FIELDS]: true })
               : { [String(one.computed ? inner(one.key) : nameOf(one.key))]: inner(one.value ?? one) },
           ),
         );

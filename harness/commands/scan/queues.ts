@@ -2,7 +2,7 @@
 
 import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
-import { Constants, type QueueValue, type Scope } from "./constants.ts";
+import { Constants, HAS_UNKNOWN_FIELDS, type QueueValue, type Scope } from "./constants.ts";
 import { JAVASCRIPT, listImportedFiles, type Package, type SourceFile } from "./project.ts";
 import { isFunction, nameOf, type SyntaxNode } from "./syntax.ts";
 
@@ -15,7 +15,22 @@ export interface QueueWorker {
   /** The name, data and options of the first job that a producer adds to the queue, as far as they are known. */
   jobName: string | undefined;
   data: unknown;
-  options: { attempts?: unknown; backoff?: unknown };
+  options: RetryOptions;
+}
+
+/** A value of `undefined` is set in the source, but not known. */
+interface RetryOptions {
+  attempts?: unknown;
+  backoff?: unknown;
+}
+
+/** A call that adds a job to a queue. */
+export interface QueueProducer {
+  file: SourceFile;
+  queue: string | undefined;
+  jobName: string | undefined;
+  data: unknown;
+  options: RetryOptions;
 }
 
 /** A call or `new` expression, with its argument values. */
@@ -26,7 +41,7 @@ interface Call {
   values: unknown[];
 }
 
-export function findQueueWorkers(packages: readonly Package[]): QueueWorker[] {
+export function readQueues(packages: readonly Package[]): { workers: QueueWorker[]; producers: QueueProducer[] } {
   const sources = packages.flatMap(({ sources }) => sources).filter((one) => !one.isTest && JAVASCRIPT.test(one.name));
   const constants = new Constants();
 
@@ -87,19 +102,19 @@ export function findQueueWorkers(packages: readonly Package[]): QueueWorker[] {
         : [];
     }),
   ];
-  if (workers.length === 0) return [];
-  const producers = listCalls(
+  if (workers.length + users.length === 0) return { workers: [], producers: [] };
+  const adds = listCalls(
     sources.filter(({ text }) => /queue|bull/i.test(text)),
     "add",
-  ).flatMap(({ callee, scope, values }) => {
+  ).flatMap(({ file, callee, scope, values }) => {
     const queue = Object(constants.evaluate(callee.object, scope)) as Partial<QueueValue>;
     // Bull's jobs need no name.
     const isNamed = values.length > 1 && typeof values[0] !== "object" && !("attempts" in Object(values[1]));
-    return queue.isQueue ? [{ queue, values: isNamed ? values : [undefined, ...values] }] : [];
+    return queue.isQueue ? [{ file, queue, values: isNamed ? values : [undefined, ...values] }] : [];
   });
   // A queue's own options come from `new Queue(name, options)` or NestJS's `registerQueue({ name })`.
   const settings = [
-    ...listCalls(users, "Queue").map(({ values }) => ({ ...Object(values.slice(1).at(-1)), name: values[0] })),
+    ...listCalls(users, "Queue").map(({ values }) => ({ ...readLastArgument(values, 1), name: values[0] })),
     ...listCalls(users, "registerQueue").flatMap(({ values }) => values.map(Object)),
   ];
   // NestJS's `forRoot` has the options of all queues, often inside a factory.
@@ -112,27 +127,53 @@ export function findQueueWorkers(packages: readonly Package[]): QueueWorker[] {
         .map(([node]) => constants.evaluate(node.value, { file: path })),
     );
 
-  return workers.map(({ library, file, name: first, handled }) => {
-    const queue = asText(first) ?? asText(Object(first).name);
-    const producer = producers.find(
-      (one) => queue !== undefined && one.queue.name === queue && [undefined, "*", one.values[0]].includes(handled),
+  /** @param given the options of one call of `add`. Without any, a job gets one attempt */
+  function readOptions(queue: string | undefined, opts: unknown, given: object): RetryOptions {
+    const own = [Object(opts), ...settings.filter((one) => queue !== undefined && one.name === queue)];
+    const [defaults = {}] = [
+      ...own.flatMap((one) => ("defaultJobOptions" in one ? (one.defaultJobOptions ?? UNKNOWN_OBJECT) : [])),
+      ...sharedOptions.map((one) => one ?? UNKNOWN_OBJECT),
+      ...own.filter((one) => HAS_UNKNOWN_FIELDS in one).map(() => UNKNOWN_OBJECT),
+    ];
+    const layers = [defaults, given].map((one) =>
+      HAS_UNKNOWN_FIELDS in Object(one) ? { attempts: undefined, backoff: undefined, ...one } : one,
     );
-    const [name, data, given] = producer?.values ?? [];
-    const options = producer && producer.values.length < 3 ? {} : (given as object | undefined);
-    const own = [producer?.queue.opts, ...settings.filter((one) => queue !== undefined && one.name === queue)];
-    const defaults = [...own.map((one) => Object(one).defaultJobOptions), ...sharedOptions].find(Boolean);
+    return Object.assign({ attempts: 1 }, ...layers);
+  }
+
+  const producers = adds.map(({ file, queue: { name, opts }, values }) => ({
+    file,
+    queue: asText(name),
+    jobName: asText(values[0]),
+    data: values[1],
+    options: readOptions(asText(name), opts, readLastArgument(values, 2)),
+  }));
+  const describeWorker = ({ library, file, name, handled }: (typeof workers)[number]): QueueWorker => {
+    const queue = asText(name) ?? asText(Object(name).name);
+    const producer = producers.find(
+      (one) => queue !== undefined && one.queue === queue && [undefined, "*", one.jobName].includes(handled),
+    );
+    // Without a producer, only the queue's defaults are known.
+    const defaults = readOptions(queue, undefined, {});
+    const options = producer?.options ?? (defaults.attempts === 1 ? {} : defaults);
     return {
       library,
       file,
       owner: findOwner(file),
       queue,
-      jobName: asText(name) ?? handled,
-      data,
-      // If a producer's options are known and name no attempts, its job gets the default of one.
-      options: { ...(options && { attempts: 1 }), ...Object(defaults), ...Object(options) },
+      jobName: producer?.jobName ?? handled,
+      data: producer?.data,
+      options,
     };
-  });
+  };
+  return { workers: workers.map(describeWorker), producers };
 }
+
+const UNKNOWN_OBJECT = { [HAS_UNKNOWN_FIELDS]: true };
+
+/** Reads the options that follow a call's first `required` arguments. */
+const readLastArgument = (values: readonly unknown[], required: number): object =>
+  values.length > required ? Object(values.at(-1) ?? UNKNOWN_OBJECT) : {};
 
 const countKnown = ({ values }: Call): number => values.filter((value) => value !== undefined).length;
 const asText = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);

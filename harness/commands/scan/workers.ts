@@ -2,8 +2,9 @@
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { findDatabaseSetup } from "./database.ts";
+import { findProducerOptions } from "./producer-options.ts";
 import { type ImportGraph, JAVASCRIPT, listImportedFiles, type Package, type Suggestion } from "./project.ts";
-import { findQueueWorkers, type QueueWorker } from "./queues.ts";
+import { type QueueWorker, readQueues } from "./queues.ts";
 import { findStartCommand, formatAppCommand } from "./start-command.ts";
 import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
@@ -19,8 +20,8 @@ const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: s
 export const QUEUE_NAMES: readonly string[] = ["BullMQ", "Bull", ...OTHER_QUEUES.map(({ name }) => name)];
 
 export function findWorkers(packages: readonly Package[], graph: ImportGraph): Suggestion[] {
-  const workers = findQueueWorkers(packages)
-    .sort((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
+  const workers = readQueues(packages)
+    .workers.sort((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
     .filter(({ queue }, at, all) => all.findIndex((other) => other.queue === queue) === at);
   return [
     ...workers.map((worker) => suggestWorkerTest(worker, packages, graph)),
@@ -33,8 +34,13 @@ function suggestWorkerTest(worker: QueueWorker, packages: readonly Package[], gr
   const start = findStartCommand(worker.owner, graph, { file, packages });
   const database = findDatabaseSetup(start.owner, start.loads);
   const job = queue === undefined ? undefined : guessJob(worker, queue);
+  // A run that finds the producer reads its options itself. A copy in the command would go stale.
+  const isReadByRun = job && findProducerOptions(start.owner.folder, job.queue, job.name) !== undefined;
   const flags: CommandLineFlags = {
-    ...(job && (library === "Bull" ? { start: formatBullProducer(job) } : listBullmqFlags(job))),
+    ...(job &&
+      (library === "Bull"
+        ? { start: formatBullProducer(job) }
+        : listBullmqFlags(isReadByRun ? { ...job, options: undefined } : job))),
     postgres: database?.setup,
     envDefaults: findEnvDefaults(start.owner),
     env: listTestSettings(start.owner, start.loads, graph.listLoadedFiles(file.path)),

@@ -7,6 +7,7 @@ import { sandboxOptions } from "../../sandbox/options.ts";
 import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
+import type { Property } from "../../verdict/property.ts";
 import type { ReusedProcessOptions } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
@@ -43,6 +44,8 @@ export interface SimulationRequest extends ResolvedCommandOptions {
   plan?: AppPlan | undefined;
   /** The faults and checks that the report lists as not tested. */
   leftOut?: readonly string[] | undefined;
+  /** The properties that no schedule can test, because only the user can settle them. */
+  untested?: readonly Property[] | undefined;
   warm?: ReusedProcessOptions | undefined;
   /** The command that runs the same scenario on real, reused processes. */
   warmCommand?: string | undefined;

@@ -116,6 +116,7 @@ export function recordSimulationRun(
     const explored = await confirmStartupFailure(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
     if (advice && explored.properties.some(({ name, state }) => isBuiltInProperty(name) && state === "not tested"))
       explored.warnings.push(advice);
+    explored.properties.push(...(request.untested ?? []));
     const isCutShort = explored.confirmed && !search.goesOn;
     return isCutShort ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
   });

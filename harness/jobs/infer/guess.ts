@@ -16,6 +16,7 @@ export const OVERRIDABLE_ASSUMPTION_NAMES = [
   "machine-stalls",
   "separate-trials",
   "restorable-state",
+  "effects",
 ] as const;
 
 /** The user's `--assume` overrides: for each inference's name, whether to treat it as true. */

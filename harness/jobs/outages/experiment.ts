@@ -117,10 +117,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Expe
     lanes.use((lane) => play({ ...onLane(common, lane), onPhase }));
   try {
     const mayLearnCalls = outside.hasStubs && !plan.effects && !plan.http && "jobs" in plan.work;
-    const effects = mayLearnCalls ? await playOnSide(learnJobCalls) : undefined;
-    // No worker can avoid repeating a call in flight, so a duplicate after a fault fails the run only if the user says so.
-    if (effects)
-      common.learned = { effects, guarantee: plan.given?.options.guarantee ? plan.guarantee : "at-least-once" };
+    if (mayLearnCalls) common.learned = await playOnSide(learnJobCalls);
     common.plan = { ...plan, ...common.learned };
     const baseline = await lanes.use((lane) => runBaseline(common, lane));
     const { hasViolations, ...outcome } =

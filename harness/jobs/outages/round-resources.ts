@@ -287,7 +287,7 @@ export class RoundResources {
       isClient: () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : observation.producedNs() > 0),
       bullmq: {
         cwd,
-        jobOptions: chooseJobOptions(plan),
+        jobOptions: chooseJobOptions(plan, "timed"),
         databases: servers.topology.cluster || !servers.node.owned ? [] : listRedisDatabases(this.programOf(0).env),
         connect: (ioredis) => connectToServers(ioredis, servers),
       },

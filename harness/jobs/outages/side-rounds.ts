@@ -3,8 +3,9 @@ import { rmSync } from "node:fs";
 import { HarnessError } from "../../core/errors.ts";
 import { journalPath } from "../../history/journal.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
+import { hasKeys } from "../../service/assumptions.ts";
 import type { AppPlan } from "../../service/plan.ts";
-import { findJobIdPlace } from "../../service/providers/job-calls.ts";
+import { findJobIdPlace, readJobCall } from "../../service/providers/job-calls.ts";
 import type { OutsideEffect } from "../../service/providers/stubs.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
 import { baselineRound } from "./baseline.ts";
@@ -35,8 +36,12 @@ async function playSideRound(
   );
 }
 
-/** Runs a few jobs, and resolves with how their calls name them. Undefined if they do not, so that a lost job would be invisible. */
-export async function learnJobCalls(options: SideRoundOptions): Promise<AppPlan["effects"]> {
+/**
+ * Runs a few jobs, and resolves with how their calls name them, and with the guarantee that those calls can have. Resolves with neither if
+ * the calls name no job, so that a lost job would be invisible.
+ */
+export async function learnJobCalls(options: SideRoundOptions): Promise<Pick<AppPlan, "effects" | "guarantee">> {
+  const { plan } = options;
   const calls: OutsideEffect[] = [];
   let place: string | undefined;
   await playSideRound(options, { name: "first jobs" }, async ({ recorder }, play) => {
@@ -46,7 +51,14 @@ export async function learnJobCalls(options: SideRoundOptions): Promise<AppPlan[
     );
     place = findJobIdPlace(calls, jobs);
   });
-  return place === undefined ? undefined : { in: "calls", place };
+  const counted = calls.find((call) => place !== undefined && readJobCall(call, place));
+  if (place === undefined || !counted) return {};
+  // Without idempotency keys, no worker can avoid repeating a call in flight. That fails the run only if the user says so.
+  const isStrict = plan.given?.options.guarantee !== undefined || hasKeys(counted, plan);
+  return {
+    effects: { in: "calls", place, assumedHost: counted.providerKey?.assumedHost },
+    guarantee: isStrict ? plan.guarantee : "at-least-once",
+  };
 }
 
 /** Runs a few jobs, and quotes the line that sends each kind of request. The hook slows a worker down, so this follows the trials. */

@@ -20,6 +20,7 @@ import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.
 import { findAssumptions } from "./assumptions.ts";
 import { describeToleratedFailures, explainFailure, findSuggestedFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
+import { listOpenQuestions } from "./open-questions.ts";
 import { locateEvidence } from "./source-lines.ts";
 import { faultOutcomes, makeTrialRow } from "./trial-rows.ts";
 import { findWarnings, warnOfExpiredLease, warnOfUnrecognizedLock } from "./warnings.ts";
@@ -65,7 +66,7 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
       ...locateEvidence(evidence, sources, plan),
     };
   });
-  const properties = verdict.properties.map((property): Property => {
+  const properties = [...verdict.properties, ...listOpenQuestions(plan, record, harms)].map((property): Property => {
     if (property.state !== "violated") return property;
     const own = findings.filter((finding) => finding.property === property.name);
     const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];

@@ -2,7 +2,6 @@
 import { shellQuote } from "../../core/config/option.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../service/plan.ts";
-import { describeRetries } from "../../service/queues/job-options.ts";
 import { type AppEvent, listMarks } from "../../service/record/events.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import type { Guess } from "../infer/guess.ts";
@@ -31,13 +30,7 @@ export function findAssumptions(
     const override = `--assume ${shellQuote(`${isAssumed ? "no-" : ""}${name}`)}`;
     return { name, message: `${evidence} Otherwise ${changes.join(", and ")}.`, override };
   });
-  const retries = record.trials.some(({ startNs }) => startNs !== undefined) ? describeRetries(plan) : undefined;
-  return [
-    ...decisive,
-    ...findNeededDeadlineExtensions(record),
-    ...listLostRowAssumptions(record),
-    ...(retries ? [retries] : []),
-  ];
+  return [...decisive, ...findNeededDeadlineExtensions(record), ...listLostRowAssumptions(record)];
 }
 
 /** Reports the assumption that a job still waiting in a table was lost, for a stored run that did not advance the clocks to check. */

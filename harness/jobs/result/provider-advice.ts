@@ -1,11 +1,15 @@
 // Words the fixes and limits that depend on a job's providers.
+import { formatDurationMs } from "../../core/config/units.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
+import { assumeHarmless } from "../../service/assumptions.ts";
 import { adviseOnCallInFlight, nameProvider, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { formatJobTitle, HARMS } from "../findings.ts";
 import type { FailedStep } from "./crash-steps.ts";
 
 const RECORD_PROGRESS =
   'Give each call its own idempotency key, or set a "done" marker after each, so that a retry skips the calls that succeeded.';
+const FALL_BACK_AFTER_REFUSAL =
+  "Fall back only after a reply that proves a refusal. Without a reply, retry the same call with the same key.";
 const RETRY_RATE_LIMIT = "Treat 429 like a 5xx status: throw an error that the queue retries.";
 
 /** The names of the calls that a step lost or repeated. An effect whose name varies between runs has none. */
@@ -29,6 +33,9 @@ function recordsProgress({ timeline = [] }: CrashStep): boolean {
 export function adviseOnCalls(step: FailedStep): string | undefined {
   const { outcome, refusal, repeatsEarlierCalls, differences = [] } = step;
   if (outcome === "key reused") return REUSED_KEY_FIX;
+  if (step.hasFallenBack) return FALL_BACK_AFTER_REFUSAL;
+  if (step.keyWindowMs)
+    return `Make the queue return a dead worker's job within ${formatDurationMs(step.keyWindowMs)}.`;
   // A rate limit is injected only after the job has survived a 503.
   if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")
     return RETRY_RATE_LIMIT;
@@ -36,6 +43,18 @@ export function adviseOnCalls(step: FailedStep): string | undefined {
   if (repeatsEarlierCalls) return recordsProgress(step) ? undefined : RECORD_PROGRESS;
   const [call] = listAffectedCalls(step);
   return call === undefined || differences.length > 0 ? undefined : adviseOnCallInFlight(call);
+}
+
+/** Explains work that was done twice although no call was simply repeated without a key. */
+export function explainRepeatedCall({ after, hasFallenBack, extraCalls = [], keyWindowMs }: CrashStep): string[] {
+  if (keyWindowMs)
+    return [`The repeat had the same key, which its provider forgets after ${formatDurationMs(keyWindowMs)}.`];
+  if (!hasFallenBack) return [];
+  const options = extraCalls.map((call) => assumeHarmless(call).override).join(" ");
+  return [
+    `${after} was accepted, and the job also sent ${extraCalls.join(" and ")}.`,
+    `If that is harmless, add ${options}`,
+  ];
 }
 
 /** Says how to tell Holdfast that a repeated call or a changed field is harmless. */

@@ -17,7 +17,7 @@ import {
 } from "./crash-steps.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered } from "./loss-advice.ts";
-import { adviseOnCalls, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
+import { adviseOnCalls, explainRepeatedCall, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
 export type StagedFault = Exclude<WorkerFault, "redeliver" | "second-job">;
 
@@ -42,7 +42,7 @@ function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library 
   const ofCalls = isOwnEffect ? undefined : adviseOnCalls(step);
   if (ofCalls) return ofCalls;
   if (fault !== "worker-kill" && isMissing)
-    return adviseOnFailedCall(step, library, Number(chooseJobOptions(plan)?.attempts) > 1);
+    return adviseOnFailedCall(step, library, Number(chooseJobOptions(plan, "stepped")?.attempts) > 1);
   const isOfData = kind !== undefined || affected.every((subject) => subject.startsWith("the write"));
   const ofSteps = isMissing && !isOfData ? adviseOnCrash(step, library) : undefined;
   const general =
@@ -68,6 +68,11 @@ function describeEnding({ ending }: FailedStep): string[] {
   return [`The queue lists the job as completed${ending.state === "retried" ? ", after a retry" : ""}.`];
 }
 
+const describeJobOptions = ({ work }: AppPlan): string[] =>
+  work.from === "bullmq" && work.producerFile
+    ? [`The job had the options that ${work.producerFile} gives it: ${JSON.stringify(work.jobOptions)}.`]
+    : [];
+
 export function explainWorkerFailure(
   fault: StagedFault,
   step: FailedStep,
@@ -83,6 +88,8 @@ export function explainWorkerFailure(
   const isOfContent = outcome === "key reused" || outcome === "wrong content";
   const notes = [
     ...(effects && !isOfContent ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
+    ...explainRepeatedCall(step),
+    ...(step.ending?.state === "failed" ? describeJobOptions(plan) : []),
     ...(outcome === "lost" && !isOwnEffect ? [] : showValues(step)),
     ...(outcome === "repeated" || isOfContent ? [] : describeEnding(step)),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),

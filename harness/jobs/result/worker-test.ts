@@ -11,14 +11,15 @@ import {
   type WorkerTest,
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
+import { assumeKeys, assumeSharedKey, listUndeclared, requireDeclarations } from "../../service/assumptions.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
-import { type AppPlan, explainEqualJobs, listSteppedFaults, WORKER_FAULTS } from "../../service/plan.ts";
+import { type AppPlan, explainEqualJobs, listSteppedFaults } from "../../service/plan.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
-import type { Limit, Property } from "../../verdict/property.ts";
+import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { formatJobTitle } from "../findings.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
-import { getSituation } from "../situations.ts";
+import { canRun, getSituation } from "../situations.ts";
 import type { DefectiveJob } from "../stepped/source/first-run.ts";
 import type { JobSummary } from "../stepped/source/source.ts";
 import type { FailedStep } from "./crash-steps.ts";
@@ -76,9 +77,20 @@ const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashS
   return Array.isArray(outcome) ? outcome : [];
 };
 
-function collectConditions(parts: readonly Pick<CrashStep, "conditions">[]): Pick<Row, "conditions"> {
-  const conditions = [...new Set(parts.flatMap((part) => part.conditions ?? []))];
-  return conditions.length > 0 ? { conditions } : {};
+function listAssumptions(seen: WorkerObservations, { fault, situation }: Row): Assumption[] {
+  if (fault === "second-job") return (seen.jobPair?.sharedCalls ?? []).map(assumeSharedKey);
+  if (fault !== "redeliver") return listSteps(seen, fault as StagedFault).flatMap((step) => step.assumptions ?? []);
+  const kind = situation === DELIVERIES.afterwards ? "afterwards" : "concurrently";
+  return (seen.deliveries[kind]?.assumedHosts ?? []).map(assumeKeys);
+}
+
+/** Lists what the user must still declare before a row without a failure counts as passed. */
+const listOpenAssumptions = (plan: AppPlan, seen: WorkerObservations, row: Row): Assumption[] =>
+  row.state === "passed" || row.state === "not guaranteed" ? listUndeclared(plan, listAssumptions(seen, row)) : [];
+
+function addConditions(plan: AppPlan, seen: WorkerObservations, row: Row): Row {
+  const conditions = listOpenAssumptions(plan, seen, row).map(({ message }) => message);
+  return conditions.length > 0 ? { ...row, conditions } : row;
 }
 
 function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): Row[] {
@@ -88,7 +100,7 @@ function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): 
     if (job?.isDeliveredOnce) return { ...row, state: "not applicable", outcome: "the job has no retries" };
     if (!deliveries[kind] || !verdict || verdict === "not tested") return { ...row, ...NOT_TESTED };
     const { harm } = deliveries[kind];
-    if (!harm) return { ...row, ...ONCE, ...collectConditions([deliveries[kind]]) };
+    if (!harm) return { ...row, ...ONCE };
     return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: harm };
   });
 }
@@ -100,7 +112,7 @@ function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPl
   const row = { fault: "second-job", situation: `a different job runs at ${where}` };
   if (verdict === "violated") return { ...row, state: "failed", outcome: harm ?? "wrong result" };
   if (obstacle) return { ...row, state: "not applicable", outcome: obstacle };
-  return verdict === "held" ? { ...row, ...ONCE, ...collectConditions([jobPair ?? {}]) } : { ...row, ...NOT_TESTED };
+  return verdict === "held" ? { ...row, ...ONCE } : { ...row, ...NOT_TESTED };
 }
 
 function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
@@ -126,7 +138,7 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
   if (ofCheck) return { ...row, state: "failed", outcome: CHECK_CLASSES[ofCheck.check] };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
   const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : ONCE;
-  return { ...row, ...outcome, ...collectConditions(steps) };
+  return { ...row, ...outcome };
 }
 
 /**
@@ -134,15 +146,15 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
  * timed trial, still decides something.
  */
 export function isRequired(plan: AppPlan, seen: WorkerObservations, fault: string): boolean {
-  const { workerFaults, hasStubs, effects, check, never = [], given } = plan;
-  const { isTimed = true, needsStubs } = getSituation(fault);
-  if (workerFaults || (!isTimed && given?.options.onlyFaults?.join().includes(fault))) return true;
+  const { workerFaults, hasStubs, effects, check, assume, given } = plan;
+  const { needsStubs } = getSituation(fault);
+  if (workerFaults || (!canRun(fault, "timed") && given?.options.onlyFaults?.join().includes(fault))) return true;
   if (!hasStubs) return false;
   if (effects) return needsStubs === true && Boolean(seen.job?.calls.length);
-  return seen.job !== undefined || (check === undefined && never.length === 0);
+  return seen.job !== undefined || (check === undefined && assume?.effects !== false);
 }
 
-function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situation }: Row): string {
+function explainUntested(seen: WorkerObservations, { fault, situation }: Row): string {
   const outcome = seen.outcomes[fault as StagedFault];
   const ofRedelivery = isSearched(fault) && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
   if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;
@@ -154,10 +166,7 @@ function explainUntested(plan: AppPlan, seen: WorkerObservations, { fault, situa
   const clocks = fixedClockReason
     ? ` Holdfast could not advance the clocks, because ${fixedClockReason}.`
     : " A run on a fast clock was inconclusive.";
-  // Naming the faults keeps `--recover-within` from adding the timed trials.
-  const faults =
-    plan.workerFaults && !plan.given?.options.onlyFaults ? ` --only-faults ${WORKER_FAULTS.join(",")}` : "";
-  return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with --recover-within 15m${faults}.`;
+  return `After the fault ${fault} at ${open?.after}, the job was still stored at the end of the wait.${clocks} Set a deadline with --recover-within 15m.`;
 }
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {
@@ -220,7 +229,7 @@ function listProperties(
   const coverage = decidePassedOrUntested(
     { name: findings.length > 0 || counted.some(({ state }) => state === "failed") ? "each fault" : name },
     { claim: "app: worker", evidence: { faults } },
-    () => open && explainUntested(plan, seen, open),
+    () => open && explainUntested(seen, open),
   );
   const violated = [...groupBy(findings, ({ property }) => property)].map(
     ([property, own]): Property => ({
@@ -251,11 +260,7 @@ function listFindings(
   const locate = (fault: StagedFault | null) => ({
     ...{ arm: "app", count: 1, evidence: [], fault },
     trial: trials.find((trial) => trial.fault === fault)?.id,
-    // Beside `--recover-within`, another list of faults could add the timed trials and drop the stubs.
-    replay:
-      !fault || (plan.workerFaults && plan.recoverWithinMs !== undefined)
-        ? replay
-        : replayAll?.replace("harness app", `harness app --only-faults ${fault}`),
+    replay: fault ? replayAll?.replace("harness app", `harness app --only-faults ${fault}`) : replay,
   });
   const ofJob = STAGED_FAULTS.flatMap((fault) =>
     pickShownSteps(listSteps(seen, fault).filter(isCrashFailure)).map((step) => {
@@ -277,7 +282,6 @@ function listFindings(
 }
 
 const ONE_JOB_AT_A_TIME = "two jobs in one process (the worker took only one at a time)";
-const UNSEEN_HARM = "Lost and repeated jobs were not counted, because the run saw no effect that names a job.";
 
 function explainVerdict(
   timed: AppResult,
@@ -290,8 +294,6 @@ function explainVerdict(
   if (timed.status === "failed") return timed.statusReason;
   const worst = own.find((one) => one.state === "violated") ?? own.find((one) => one.state === "not tested");
   if (worst) return worst.message;
-  if (own.length === 0 && timed.trials?.some(({ isUncounted }) => isUncounted))
-    return `${timed.statusReason} ${UNSEEN_HARM}`;
   const hasFaults = timed.trials?.some(({ fault }) => fault) || (timed.status === "unknown" && !plan.workerFaults);
   return hasFaults ? timed.statusReason : `Injected faults: ${listSteppedFaults(plan).join(", ")}.`;
 }
@@ -311,19 +313,26 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         : fault === "second-job"
           ? makeJobPairRow(seen, plan)
           : makeFaultRow(seen, fault),
-    );
+    )
+    .map((row) => addConditions(plan, seen, row));
   const trials = rows
     .filter(({ fault }) => fault in seen.outcomes || (plan.workerFaults && job && !isSearched(fault)))
     .filter(({ state }) => state !== "not applicable")
     .map((row, index) => makeTrial(seen, row, timedTrials.length + index));
   const findings = listFindings(timed, plan, seen, trials, guarantee);
-  const own = listProperties(plan, seen, rows, findings, guarantee);
+  const own = [
+    ...listProperties(plan, seen, rows, findings, guarantee),
+    ...requireDeclarations(
+      plan,
+      rows.flatMap((row) => listOpenAssumptions(plan, seen, row)),
+    ),
+  ];
   const properties = mergeProperties([...own, ...(timed.properties ?? [])]);
   const untested = rows
     .filter(({ state }) => state === "not tested")
     .map((row) => {
-      const name = `${row.fault}${getSituation(row.fault).isTimed === false ? "" : " at every step"}`;
-      return `${name} (${explainUntested(plan, seen, row).split(/\.(\s|$)/, 1)[0]})`;
+      const name = `${row.fault}${canRun(row.fault, "timed") ? " at every step" : ""}`;
+      return `${name} (${explainUntested(seen, row).split(/\.(\s|$)/, 1)[0]})`;
     });
   const sum = (field: "offered" | "lost" | "twice") => trials.reduce((total, trial) => total + trial[field], 0);
   return {

@@ -6,7 +6,7 @@ import { formatMasked, subtractMultiset } from "../../races/judge/compare.ts";
 import { collectValuesByField, findVolatileFields } from "../../races/judge/noise.ts";
 import type { Outcome, Tables } from "../../service/data/outcome.ts";
 import { formatRoute, readContent } from "../../service/providers/calls.ts";
-import { haveSameParameters } from "../../service/providers/idempotency-keys.ts";
+import { haveSameParameters, remembersKey } from "../../service/providers/idempotency-keys.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
 
 export interface Difference {
@@ -44,7 +44,9 @@ function toTables(effects: readonly JobEffect[]): Tables {
 function deduplicate(effects: readonly JobEffect[]): { applied: JobEffect[]; ignored: [JobEffect, JobEffect][] } {
   const [applied, ignored]: [JobEffect[], [JobEffect, JobEffect][]] = [[], []];
   for (const effect of effects) {
-    const first = applied.find(({ key }) => key !== undefined && key === effect.key);
+    const first = applied.find(
+      (one) => one.key !== undefined && one.key === effect.key && remembersKey(one, effect.atMs),
+    );
     if (!first) applied.push(effect);
     else if (effect.providerKey?.overwrites) applied[applied.indexOf(first)] = effect;
     else ignored.push([effect, first]);
@@ -52,10 +54,10 @@ function deduplicate(effects: readonly JobEffect[]): { applied: JobEffect[]; ign
   return { applied, ignored };
 }
 
-/** The conditions on which these effects' repeats counted once. */
-export function listConditions(effects: readonly JobEffect[]): string[] {
+/** The unknown hosts at which a repeat counted once only because it had a key. */
+export function listAssumedHosts(effects: readonly JobEffect[]): string[] {
   const repeats = [...deduplicate(effects).ignored.flat(), ...effects.filter(({ wasRepeated }) => wasRepeated)];
-  return [...new Set(repeats.flatMap(({ providerKey }) => providerKey?.condition ?? []))];
+  return [...new Set(repeats.flatMap(({ providerKey }) => providerKey?.assumedHost ?? []))];
 }
 
 export class EffectComparer {

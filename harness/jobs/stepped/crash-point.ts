@@ -2,9 +2,10 @@
 
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { assumeKeys, hasKeys } from "../../service/assumptions.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
-import { describeRetryCondition } from "../../service/queues/job-options.ts";
-import { type Difference, listConditions } from "./compare-effects.ts";
+import { listAssumedRetries } from "../../service/queues/job-options.ts";
+import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
 import { isCompleted, readEnding } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
@@ -19,9 +20,6 @@ const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, r
   "at-least-once": ["repeated"],
   "at-most-once": ["lost", "half-done"],
 };
-
-/** A call of the job's error path may be an alert, or may undo the job's work, as a refund does. Only the author knows. */
-export const assumeHarmless = (call: string): string => `its extra ${call} is harmless`;
 
 type SelectCalls = (earlier: readonly JobEffect[]) => readonly JobEffect[];
 
@@ -118,10 +116,17 @@ export class CrashPointTester {
       if (isOpen && mayChange) return { ...step, outcome: "unknown" };
       if (step.outcome === "lost" && this.isLoggedLate(state))
         return { ...step, outcome: "unknown", isLoggedLate: true };
-      const excuse = this.findExcuse(step);
-      if (excuse || step.outcome === "safe") return { ...step, excuse, ...this.findConditions(crash, recovery) };
-      return {
+      const { repeated, additional } = this.judge.compare(crash, recovery);
+      const excuse = this.findExcuse(step, repeated);
+      const extraCalls = additional.map(({ effect }) => effect!.identity);
+      const judged = {
         ...step,
+        ...this.findAssumptions(crash, recovery),
+        ...(extraCalls.length > 0 && { extraCalls }),
+      };
+      if (excuse || step.outcome === "safe") return { ...judged, excuse };
+      return {
+        ...judged,
         timeline: this.tell(state, newEffects, recovery),
         lacksStalledCheck: recovery.lacksStalledCheck,
         wasAcknowledged: isCompleted(this.job.recording, state.snapshot),
@@ -137,33 +142,30 @@ export class CrashPointTester {
     return hasSelfReportedEffects(this.plan) && last >= 0 && recording.states.indexOf(state) > last;
   }
 
-  private findExcuse({
-    outcome,
-    repeatsEarlierCalls,
-    affected = [],
-    differences = [],
-  }: CrashStep): CrashStep["excuse"] {
+  private findExcuse(
+    { outcome, repeatsEarlierCalls, affected = [], differences = [] }: CrashStep,
+    repeated: readonly Difference[],
+  ): CrashStep["excuse"] {
     const { guarantee = "exactly-once", given, effects } = this.plan;
     if (ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(outcome)) return "guarantee";
     // An effect option asks for exactly once, but only of the effect that it names.
     const isCall = (subject: string) => this.job.testbed.job?.calls.some((call) => subject.includes(`"${call}`));
     const isLenient = !given?.options.guarantee && (!effects || affected.every(isCall));
-    return isLenient && outcome === "repeated" && differences.length === 0 && !repeatsEarlierCalls
+    const isPreventable = repeatsEarlierCalls || repeated.some(({ effect }) => effect && hasKeys(effect, this.plan));
+    return isLenient && outcome === "repeated" && differences.length === 0 && !isPreventable
       ? "unrecorded call"
       : undefined;
   }
 
   /** Lists what the run assumed, if the job depended on it. */
-  private findConditions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "conditions"> {
+  private findAssumptions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "assumptions"> {
     const wasRetried =
       readEnding(this.job.recording, recovery.snapshots)?.state === "retried" || crash.hasFailedAttempt;
-    const retries = wasRetried && describeRetryCondition(this.plan);
-    const conditions = [
-      ...listConditions(listAllEffects(crash, recovery)),
-      ...(retries ? [retries] : []),
-      ...this.judge.compare(crash, recovery).additional.map(({ effect }) => assumeHarmless(effect!.identity)),
+    const assumptions = [
+      ...listAssumedHosts(listAllEffects(crash, recovery)).map(assumeKeys),
+      ...(wasRetried ? listAssumedRetries(this.plan, "stepped") : []),
     ];
-    return conditions.length > 0 ? { conditions } : {};
+    return assumptions.length > 0 ? { assumptions } : {};
   }
 
   private repeatsEarlierCalls({ effectsBefore }: CrashState, repeated: readonly Difference[]): boolean {
@@ -187,16 +189,7 @@ export class CrashPointTester {
       ...recorded.filter((entry) => entry.atMs <= crashMs && !unsent.includes(entry)),
       { atMs: crashMs, process: "worker-1", kind: "fault" as const, text },
     ];
-    const all = [...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))];
-    const taken: TimelineEntry = { atMs: 0, process: "worker-1", kind: "life", text: "takes the job" };
-    return [
-      taken,
-      ...all.map((entry) => ({
-        ...entry,
-        kind: entry.kind === "output" ? ("command" as const) : entry.kind,
-        atMs: entry.atMs - all[0]!.atMs,
-      })),
-    ];
+    return toStory([...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))]);
   }
 
   private findOutcome(state: CrashState, recovery: Recovery, isLate: boolean): Omit<CrashStep, "after" | "changed"> {
@@ -215,14 +208,26 @@ export class CrashPointTester {
     if (changed.length > 0) return { outcome: "wrong content", ...describeDifferences(changed) };
     if (isLate) return { outcome: "late" };
     if (repeated.length === 0) return { outcome: "safe" };
+    const forgotten = repeated.find(({ effect }) => state.effectsBefore.some(({ key }) => key && key === effect?.key));
     return {
       outcome: "repeated",
       ...describeDifferences(repeated),
+      keyWindowMs: forgotten?.effect?.providerKey?.windowMs,
       redeliveryCommands,
       ...(this.repeatsEarlierCalls(state, repeated) && { repeatsEarlierCalls: true }),
     };
   }
 }
+
+/** Turns the workers' steps into a finding's timeline, which begins when the first worker takes the job. */
+export const toStory = (entries: readonly TimelineEntry[]): TimelineEntry[] => [
+  { atMs: 0, process: "worker-1", kind: "life", text: "takes the job" },
+  ...entries.map((entry) => ({
+    ...entry,
+    kind: entry.kind === "output" ? ("command" as const) : entry.kind,
+    atMs: entry.atMs - entries[0]!.atMs,
+  })),
+];
 
 const describeDifferences = (all: readonly Difference[]): Pick<CrashStep, "affected" | "differences"> => ({
   affected: [...new Set(all.map(({ subject }) => subject))],

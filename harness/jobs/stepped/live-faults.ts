@@ -4,11 +4,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { keyPattern } from "../../redis/commands.ts";
 import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
+import { THROWS_AFTER_RETRIES } from "../../service/assumptions.ts";
 import { measureSlowdown } from "../../service/clock.ts";
+import { haveSameParameters } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
-import { assumeHarmless, CrashPointTester } from "./crash-point.ts";
+import { CrashPointTester, toStory } from "./crash-point.ts";
+import { judgeExtraCalls } from "./extra-calls.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { hasResent, type RecoveryChecker } from "./judge.ts";
 import { refuseUntilGivenUp } from "./long-refusal.ts";
@@ -21,8 +24,6 @@ import { type Staging, stageOnWorkers } from "./staging.ts";
 import { listWriteKinds } from "./stepper.ts";
 import { isSameRoute } from "./testbed.ts";
 
-/** A job that makes more outside calls gets provider faults at only its first ones. */
-export const MAX_FAULTED_CALLS = 4;
 /** How long the provider delays its reply after SIGTERM, so that a worker which does not wait for its job exits first. */
 const REPLY_DELAY_MS = 500;
 /** How long a worker may sleep before it retries a call by itself. */
@@ -143,7 +144,7 @@ export async function failEachCall(
   fault: "error" | "lost reply",
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
-  const calls = prepared.job.recording.finished.effects.filter(({ call }) => call).slice(0, MAX_FAULTED_CALLS);
+  const calls = prepared.job.recording.finished.effects.filter(({ call }) => call);
   const names = calls.map(({ identity }) => identity);
   const runs: CallFault[] = names.map((_, index) => ({ fault, index, lasts: fault === "error" }));
   for (const name of fault === "error" ? new Set(names) : [])
@@ -168,7 +169,7 @@ export async function failEachCall(
   return steps;
 }
 
-/** Adds what a job does when its own retries run out, or else states that as a condition. */
+/** Adds what a job does when its own retries run out, or else assumes that it throws. */
 async function addLongRefusal(
   { job, judge }: PreparedJob,
   steps: readonly CrashStep[],
@@ -177,12 +178,10 @@ async function addLongRefusal(
 ): Promise<CrashStep[]> {
   const tester = new CrashPointTester(job, judge.forFailedCall(), () => []);
   const losses = await refuseUntilGivenUp(job, tester, { identity: hit!.identity, index: planned.index }, show);
-  if (!losses) return addConditions(steps, ["it throws when its own retries run out"]);
+  if (!losses)
+    return steps.map((step) => ({ ...step, assumptions: [...(step.assumptions ?? []), THROWS_AFTER_RETRIES] }));
   return [...steps, ...losses.map((step) => ({ ...step, refusal: steps[0]?.refusal }))];
 }
-
-const addConditions = (steps: readonly CrashStep[], added: readonly string[]): CrashStep[] =>
-  steps.map((step) => (added.length > 0 ? { ...step, conditions: [...(step.conditions ?? []), ...added] } : step));
 
 interface CallFault {
   fault: ProviderFault;
@@ -192,10 +191,15 @@ interface CallFault {
   lasts: boolean;
 }
 
+const isCopy = ({ call, providerKey }: OutsideEffect, first: OutsideEffect): boolean =>
+  providerKey ? providerKey.id === first.providerKey?.id : haveSameParameters(call, first.call);
+
 /** Gives one call of a job a fault. */
 class FaultyProvider {
   readonly planned: CallFault;
   wasRetriedInAttempt = false;
+  /** Whether the provider has accepted a later copy of the call that got the fault. */
+  wasResent = false;
   hit: OutsideEffect | undefined;
   hasAttemptEnded = false;
   /** Whether the job still retried by itself when the provider recovered. */
@@ -222,6 +226,7 @@ class FaultyProvider {
     this.wasRetriedInAttempt ||= isRetry;
     const refusal = first === "lost reply" ? "error" : first;
     const fault = isFirst ? first : isRetry && lasts ? refusal : undefined;
+    this.wasResent ||= isSame && !fault && isCopy(call, this.hit!);
     if (fault) this.lastFaultMs = performance.now();
     if (!fault || fault === "lost reply") this.acceptedCalls += 1;
     return fault;
@@ -272,10 +277,22 @@ async function failCall(
   if (hit) await runWorkers(job, { mustWait });
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
-  const assumed = [...testbed.unusualCalls].map(assumeHarmless);
+  const faulted = {
+    wasAccepted: fault === "lost reply",
+    wasGivenUp: !provider.wasResent && hasEnded(job, await testbed.takeSnapshot()),
+    unusualCalls: [...testbed.unusualCalls],
+  };
+  const timeline = testbed.timeline.read("worker-1");
   const tester = new CrashPointTester(job, judge.forFailedCall(), () => (fault === "lost reply" ? [hit] : []));
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   if ("obstacle" in steps) return steps;
   const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
-  return addConditions(fault === "lost reply" ? steps : steps.map((step) => ({ ...step, refusal })), assumed);
+  return steps.map((step) => {
+    const judged = judgeExtraCalls(step, faulted, testbed.deployment.options.plan);
+    return {
+      ...judged,
+      ...(judged.hasFallenBack && { timeline: toStory(timeline) }),
+      ...(fault !== "lost reply" && { refusal }),
+    };
+  });
 }

@@ -70,6 +70,8 @@ const MAX_FAST_WAITS = 5;
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 /** Clocks jump by whole seconds, so a dead worker's claim gets this much longer to expire. */
 const CLAIM_EXPIRY_MARGIN_MS = 1_000;
+/** The time that new workers get to repeat a call before its provider forgets the key. */
+const KEY_WINDOW_MARGIN_MS = 30_000;
 /** How long new workers may spend on a job's retries between two clock jumps. */
 const MAX_RETRY_WAIT_MS = 20_000;
 
@@ -309,6 +311,10 @@ export class CrashRecovery {
     const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
       recording.library?.owns(String(key)) ? [] : ttlMs,
     );
+    // A jump past the time at which a provider forgets a key must not delay a job that would have returned before it.
+    const windowsMs = state.effectsAfter.flatMap(({ providerKey, atMs = 0 }) =>
+      providerKey?.windowMs ? atMs + providerKey.windowMs - snapshot.timeMs - KEY_WINDOW_MARGIN_MS : [],
+    );
     const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
     const hasData = hasOwnData(recording, snapshot);
     const returnMs = findReturnMs(snapshot);
@@ -319,7 +325,7 @@ export class CrashRecovery {
     );
     const periods = planRecovery(
       [...immediateMs, ...(returnMs === undefined ? [] : [returnMs]), ...jumpsMs],
-      ttlsMs,
+      [...ttlsMs, ...windowsMs.filter((ms) => ms > (returnMs ?? 0))],
       leadMs,
     );
     if (recoverWithinMs === undefined) return periods;

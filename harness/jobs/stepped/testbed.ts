@@ -16,7 +16,7 @@ import type { CheckFailure } from "../../service/host/user-checks.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, isReadFromData } from "../../service/plan.ts";
 import { isMail } from "../../service/providers/calls.ts";
-import { rejectKnownKey } from "../../service/providers/idempotency-keys.ts";
+import { rejectKnownKey, remembersKey } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import type { KnownJob } from "../../service/queues/known-job.ts";
 import { listKnownJobs, readKnownJobs } from "../../service/queues/known-jobs.ts";
@@ -101,6 +101,7 @@ export class CrashTestbed {
     // Calls that the job does not normally make, such as an alert about a failure, are not its effects.
     if (!this.job!.calls.some((usual) => isSameRoute(usual, identity))) {
       this.unusualCalls.add(identity);
+      traffic.addTimelineEntry(PROVIDER, "output", identity).reply = "accepted";
       return undefined;
     }
     const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
@@ -110,11 +111,12 @@ export class CrashTestbed {
       return fault;
     }
     const known = [...this.earlierCalls, ...this.keptEffects, ...(await effects.list())];
-    const first = providerKey && known.find(({ key }) => key === providerKey.id)?.call;
+    const atMs = this.nowMs();
+    const first = providerKey && known.find((one) => one.key === providerKey.id && remembersKey(one, atMs))?.call;
     const rejection = first && !isMail(call) ? rejectKnownKey(providerKey, call, first) : undefined;
     entry.reply = rejection ? `${rejection.status}, because its key is known` : "accepted";
     entry.fault = fault && "the reply is lost";
-    const seen = { ...effect, text: identity, key: providerKey?.id, wasRejected: rejection !== undefined };
+    const seen = { ...effect, atMs, text: identity, key: providerKey?.id, wasRejected: rejection !== undefined };
     effects.add(seen, PROVIDER, traffic);
     return fault ?? rejection;
   }

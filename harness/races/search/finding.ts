@@ -6,12 +6,18 @@ import type { ConfirmedViolation } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { shareAnyResource, toTableId } from "../../service/data/access.ts";
 import { describeReusedKey } from "../../service/providers/idempotency-keys.ts";
-import { formatJobLabel, formatTestCaseName, isRedelivered, type ScenarioTrial } from "../../service/scenario/trial.ts";
+import {
+  formatJobLabel,
+  formatTestCaseName,
+  isRedelivered,
+  LONG_PAUSE,
+  type ScenarioTrial,
+} from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeDeadlock } from "./deadlock.ts";
-import { explainDuplicateJob, findDuplicatedLine } from "./job-findings.ts";
+import { explainDuplicateJob, findDuplicatedLine, NEVER_PAUSED_HINT } from "./job-findings.ts";
 import { explainJobPair } from "./job-pair-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
@@ -77,6 +83,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
       deadlock,
       race && `${race.cause} ${race.fix}`,
       ofJob,
+      !duplicate && run.struck[0]?.name === LONG_PAUSE && NEVER_PAUSED_HINT,
       profiler.outline.recorded?.origin,
     ]
       .filter(Boolean)

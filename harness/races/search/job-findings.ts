@@ -6,7 +6,7 @@ import { toKeyTableName } from "../../service/data/outcome.ts";
 import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
 import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
-import { LONG_PAUSE, type Schedule } from "../../service/scenario/trial.ts";
+import { LONG_PAUSE } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
@@ -17,6 +17,7 @@ import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
 const MAX_ADVISED_PROVIDERS = 2;
+export const NEVER_PAUSED_HINT = `If your processes never pause for that long, add --skip-faults ${LONG_PAUSE}.`;
 
 const isRead = (verb: string): boolean => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
 
@@ -78,7 +79,8 @@ function findCause(
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
   const step = withLuaScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
   if (!lock) return { cause: `No lock keeps the second worker out while the first is about to send its ${step}.`, fix };
-  if (pause.name === LONG_PAUSE) return { cause: `The first worker continued after ${lock.name} had expired.`, fix };
+  if (pause.name === LONG_PAUSE)
+    return { cause: `The first worker continued after ${lock.name} had expired. ${NEVER_PAUSED_HINT}`, fix };
   if (pausedAt <= lock.takenAt)
     return {
       cause: `The first worker took ${lock.name} only after the second had done the job.`,
@@ -125,6 +127,21 @@ export function findDuplicatedLine(
   return place && others.length === 0 && !findPackageOfFile(place) ? place : undefined;
 }
 
+/** A lock that lasts longer than this is taken for a marker, which no pause outlasts. */
+const MAX_PAUSE_MS = 900_000;
+
+/**
+ * Whether no program could have prevented the harm of a pause that outlasted its lock. A conditional write protects data, and an
+ * idempotency key protects a call, but nothing protects a call to a provider without keys. The data may then record both calls.
+ */
+export function isBeyondLock({ run, ruling }: JudgedRun): boolean {
+  const isKeyless = (table: string) => run.outcome?.tables[table]?.acceptsKeys !== true;
+  const hasExtraCall = ruling?.nearest.data.some(
+    ({ source, isExtra, table }) => source === "calls" && isExtra && isKeyless(table),
+  );
+  return hasExtraCall === true || (run.struck[0]?.ms ?? 0) > MAX_PAUSE_MS;
+}
+
 export interface ToleratedFailure {
   /** When the failure occurs, as a clause such as "if the job's own lock expires". */
   condition: string;
@@ -132,30 +149,30 @@ export interface ToleratedFailure {
   advice: string;
 }
 
-/** Whether the queue library documents redelivery, or the user explicitly asked to test it. */
+/** Whether the run is a test of jobs, the queue library documents redelivery, or the user explicitly asked to test it. */
 export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
-  named.includes("redeliver") || profiler.profiles.get(action)?.timing.job?.library !== undefined;
+  profiler.outline.isJob === true ||
+  named.includes("redeliver") ||
+  profiler.profiles.get(action)?.timing.job?.library !== undefined;
 
 /** Explains why a failure caused by delivering a job twice is tolerated. Returns undefined if it must fail the run. `named` lists the `--only-faults` values. */
 export function findToleratedFailure(
   profiler: Profiler,
-  { trial, faults }: Schedule,
-  ruling: RunVerdict,
+  judged: JudgedRun,
   named: readonly string[],
 ): ToleratedFailure | undefined {
   const { guarantee } = profiler.runner.subject;
-  const unlessNamed = (condition: string, ...names: string[]) =>
-    names.every((name) => named.includes(name))
-      ? undefined
-      : { condition, advice: `With --only-faults ${names.join(",")}, this fails the run.` };
+  const { trial, faults } = judged.schedule;
   const isKilled = trial.mode === "redelivered-and-killed";
-  const isRepeat = !isKilled && ruling.nearest.data.some(({ isExtra }) => isExtra);
+  const isRepeat = !isKilled && judged.ruling!.nearest.data.some(({ isExtra }) => isExtra);
   if ((guarantee === "at-least-once" && isRepeat) || (guarantee === "at-most-once" && isKilled))
     return { condition: `as --guarantee ${guarantee} allows`, advice: "" };
-  if (isKilled) return unlessNamed("if a worker dies after another has skipped its job", "redeliver", "worker-kill");
-  if (trial.mode === "redelivered-late" || faults[0]?.name === LONG_PAUSE)
-    return unlessNamed("if the job's own lock expires", "redeliver", LONG_PAUSE);
-  return canBeRedelivered(profiler, trial.actions[0]!, named)
-    ? undefined
-    : unlessNamed("if your queue delivers the job again", "redeliver");
+  // A key that a finished job leaves behind is its marker. The crash test checks that TTL against the time at which the queue redelivers.
+  const hasExpired = trial.mode === "redelivered-late" || (faults[0]?.name === LONG_PAUSE && isBeyondLock(judged));
+  return hasExpired && !named.includes(LONG_PAUSE)
+    ? {
+        condition: "if the job's own lock expires",
+        advice: `With --only-faults redeliver,${LONG_PAUSE}, this fails the run.`,
+      }
+    : undefined;
 }

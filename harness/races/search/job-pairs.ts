@@ -14,8 +14,8 @@ export interface JobPairOutcome {
   harm?: string;
   /** Why a second job proves nothing. */
   obstacle?: string;
-  /** What must be true for the two jobs to have taken effect once each. */
-  conditions?: string[] | undefined;
+  /** The calls that the second job sent with the first job's key and content, so that their provider dropped them. */
+  sharedCalls?: string[] | undefined;
   /** Whether one worker was seen with both jobs. Undefined if none was offered both. */
   hasSharedWorker?: boolean;
 }
@@ -105,9 +105,9 @@ export class JobPairTester {
     const wasPaused = run.struck.length > 0;
     // Equal calls with one key may be one piece of work, such as creating a customer, or the key may be too coarse. Only the author knows.
     if (mode === "consecutive-jobs")
-      this.outcome.conditions = run.outcome?.deduplicatedCalls
-        ?.filter((call) => !ruling?.nearest.baseline.deduplicatedCalls?.includes(call))
-        .map((call) => `two jobs need only one ${call}, whose key they share`);
+      this.outcome.sharedCalls = run.outcome?.deduplicatedCalls?.filter(
+        (call) => !ruling?.nearest.baseline.deduplicatedCalls?.includes(call),
+      );
     if (mode === "overlapping-jobs" && wasPaused) this.outcome.steps += 1;
     if (mode !== "jobs-in-one-worker" || (task.faults.length > 0 && !wasPaused)) return;
     this.outcome.hasSharedWorker ||= isSecondTaken;

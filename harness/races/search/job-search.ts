@@ -19,15 +19,17 @@ export interface JobRedeliveryOptions {
   redelivers?: boolean | undefined;
   /** The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults then fail the run. */
   namedFaults?: readonly string[] | undefined;
+  /** The fault names that the user passed to `--skip-faults`. A redelivery is then not combined with those faults either. */
+  skippedFaults?: readonly string[] | undefined;
   /** If given, the search records here which kinds of redelivery happened. */
   deliveries?: DeliveryOutcomes | undefined;
   /** If given, the search also tests two different jobs, and records here what it did. */
   jobPair?: JobPairOutcome | undefined;
 }
 
-/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and on what conditions it did not. */
+/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and at which unknown hosts a key dropped the repeat. */
 export type DeliveryOutcomes = Partial<
-  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; conditions: string[] }>
+  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumedHosts: string[] }>
 >;
 
 /** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
@@ -35,6 +37,8 @@ const MAX_KILLS_PER_JOB = 2;
 
 const NOT_REDELIVERED_MESSAGE =
   "No second worker took the job when it was redelivered. Start two worker processes, as with --workers 2 or --role 'worker:2=…'. If there are two already, restoring the job's keys and rows may not be enough for this queue.";
+const UNKNOWN_QUEUE_MESSAGE =
+  "Holdfast does not know whether your queue redelivers jobs. If it does, --only-faults redeliver shows the defect. If it never does, add:\n  --skip-faults redeliver";
 const JOB_WROTE_NOTHING_MESSAGE =
   "The job wrote no row and no key, and called no stub, so a duplicate run cannot be detected.";
 
@@ -52,6 +56,7 @@ export class JobRedeliveryTester {
   private readonly coverage: Coverage;
   private readonly tally: SearchResultAggregator;
   private readonly namedFaults: readonly string[];
+  private readonly skippedFaults: readonly string[];
   private readonly redelivers: boolean;
   private readonly deliveries: DeliveryOutcomes | undefined;
   /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
@@ -59,7 +64,13 @@ export class JobRedeliveryTester {
   private readonly kills = new Map<string, number>();
 
   constructor(
-    { redelivers = false, namedFaults = [], deliveries, jobPair = { steps: 0 } }: JobRedeliveryOptions,
+    {
+      redelivers = false,
+      namedFaults = [],
+      skippedFaults = [],
+      deliveries,
+      jobPair = { steps: 0 },
+    }: JobRedeliveryOptions,
     coverage: Coverage,
     tally: SearchResultAggregator,
   ) {
@@ -67,6 +78,7 @@ export class JobRedeliveryTester {
     this.redelivers = redelivers;
     this.deliveries = deliveries;
     this.namedFaults = namedFaults;
+    this.skippedFaults = skippedFaults;
     this.coverage = coverage;
     this.tally = tally;
   }
@@ -94,9 +106,9 @@ export class JobRedeliveryTester {
     const redelivery = run.outcome?.redelivery ?? "not taken";
     if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
     const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
-    const conditions = [...(deliveries[kind]?.conditions ?? []), ...(run.outcome?.conditions ?? [])];
+    const assumedHosts = [...(deliveries[kind]?.assumedHosts ?? []), ...(run.outcome?.assumedIdempotent ?? [])];
     const harm = run.outcome?.reusedKeys?.length ? "key reused" : "repeated";
-    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, conditions };
+    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumedHosts };
   }
 
   /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */
@@ -106,6 +118,7 @@ export class JobRedeliveryTester {
     const [target, sort] = [formatActionNames(task), classifyRedelivery(task)];
     const harms = this.harms.get(target);
     if (this.coverage.untestedJobs.has(target)) return true;
+    if (sort !== "plain" && this.skippedFaults.includes(sort === "kill" ? "worker-kill" : LONG_PAUSE)) return true;
     if (sort !== "plain") return Boolean(harms?.has("plain") || harms?.has(sort));
     // Even with a tolerated failure, a pass needs a delivery while the job is running.
     return harms?.get(sort) !== undefined && this.coverage.listTried(IDEMPOTENT)[target] === true;
@@ -120,10 +133,10 @@ export class JobRedeliveryTester {
     return kills;
   }
 
-  /** If this failure of a redelivered job is tolerated, lists it under "Not guaranteed" in the report and returns true. */
-  tolerate(task: SearchTask, { ruling }: JudgedRun, { message }: Violation): boolean {
-    if (!isRedelivered(task.trial) || !ruling) return false;
-    const excuse = findToleratedFailure(task.profiler, task, ruling, this.namedFaults);
+  /** Returns true if this failure of a redelivered job does not fail the run. It is then not guaranteed, or makes the verdict UNKNOWN. */
+  tolerate(task: SearchTask, judged: JudgedRun, { message }: Violation): boolean {
+    if (!isRedelivered(task.trial) || !judged.ruling) return false;
+    const excuse = findToleratedFailure(task.profiler, judged, this.namedFaults);
     const [harm] = message.split("\n", 1);
     const harms = this.harms.get(formatActionNames(task)) ?? new Map<string, string | undefined>();
     const isListed = harms.get(classifyRedelivery(task)) !== undefined;
@@ -131,7 +144,12 @@ export class JobRedeliveryTester {
       formatActionNames(task),
       harms.set(classifyRedelivery(task), excuse && `It breaks ${excuse.condition}: ${harm}`),
     );
-    if (!excuse) return false;
+    if (!excuse && canBeRedelivered(task.profiler, task.trial.actions[0]!, this.namedFaults)) return false;
+    if (!excuse) {
+      this.coverage.untestedJobs.set(formatActionNames(task), `${harm} ${UNKNOWN_QUEUE_MESSAGE}`);
+      this.tally.markUntested(IDEMPOTENT, `${harm} ${UNKNOWN_QUEUE_MESSAGE}`);
+      return true;
+    }
     if (isListed) return true;
     this.tally.noteLimit({
       property: IDEMPOTENT,

@@ -5,7 +5,7 @@ import { redactSecrets, redactSecretsIn } from "../../core/secrets.ts";
 import type { VerdictCaveats } from "../../search/observed.ts";
 import { ANY_KEY, shareAnyResource, writesRows } from "../../service/data/access.ts";
 import { formatStatus, isAccepted, isSuccess } from "../../service/data/outcome.ts";
-import { assumeIdempotent, describeReusedKey } from "../../service/providers/idempotency-keys.ts";
+import { describeReusedKey } from "../../service/providers/idempotency-keys.ts";
 import { type ScenarioOutline, testsClientRetry } from "../../service/scenario/trial.ts";
 import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
 import { diffResponseBodies, isViolation } from "../judge/judge.ts";
@@ -52,7 +52,6 @@ export function collectWarnings(
   if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return redactSecretsIn(remarks);
-  remarks.assumptions = (run.outcome!.assumedIdempotent ?? []).map(assumeIdempotent);
   if (probe && probe.waitedMs > 0)
     noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);

@@ -15,6 +15,8 @@ import { runParallelWithOrderedResults } from "../../search/pool.ts";
 import type { Violation } from "../../search/properties.ts";
 import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import { SearchResultAggregator } from "../../search/tally.ts";
+import { ASSUMPTIONS_PROPERTY } from "../../service/assumptions.ts";
+import { askForKeyRule } from "../../service/providers/idempotency-keys.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../../service/scenario/trial.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { coversFinding } from "../../verdict/finding-key.ts";
@@ -22,6 +24,7 @@ import { shortenBackgroundWaits } from "./background-windows.ts";
 import { Coverage, formatActionNames, selectShardTasks } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
+import { isBeyondLock } from "./job-findings.ts";
 import { type JobRedeliveryOptions, JobRedeliveryTester } from "./job-search.ts";
 import {
   type JudgedRun,
@@ -309,6 +312,9 @@ export class ScenarioSearch {
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
       this.errors.set(profiler, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
+    // A test of jobs asks about such hosts in its own table.
+    const [assumedHost] = (ruling?.grade === "held" && !profiler.outline.isJob && run.outcome!.assumedIdempotent) || [];
+    if (assumedHost) this.tally.markUntested(ASSUMPTIONS_PROPERTY, askForKeyRule(assumedHost));
     this.jobs.noteOutcome(task, judged, violation !== undefined);
     if (violation) {
       if (!this.jobs.tolerate(task, judged, violation)) await this.report(task, judged, violation);
@@ -325,7 +331,7 @@ export class ScenarioSearch {
     const { run } = judged;
     const { property, message } = violation;
     const hasLeaseExpired = run.struck[0]?.name === LONG_PAUSE;
-    if (run.hasLoopEnded || (hasLeaseExpired && !options.namedFaults?.length)) {
+    if (run.hasLoopEnded || (hasLeaseExpired && isBeyondLock(judged) && !options.namedFaults?.includes(LONG_PAUSE))) {
       const when = hasLeaseExpired ? "if a lease expires while its holder is paused" : "until the faults are healed";
       const sentences = [
         `"${property}" breaks ${when}:`,

@@ -20,6 +20,8 @@ export interface Table {
   host?: string | undefined;
   /** For a list of external calls: true if every call carried a different idempotency key. */
   hasIdempotencyKeys?: boolean | undefined;
+  /** For a list of external calls: true if their route is known to have idempotency keys. */
+  acceptsKeys?: boolean | undefined;
 }
 
 export type Tables = Record<string, Table>;
@@ -55,8 +57,6 @@ export interface Outcome {
   assumedIdempotent?: string[] | undefined;
   /** The endpoints that dropped a call, because they knew its key. */
   deduplicatedCalls?: string[] | undefined;
-  /** The conditions on which repeated calls counted once, such as `mail.example honours the key`. */
-  conditions?: string[] | undefined;
   /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */

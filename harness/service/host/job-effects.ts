@@ -3,7 +3,7 @@
 import type { Tables } from "../data/outcome.ts";
 import { type EffectObserver, type SeenEffect, watchEffects } from "../effects.ts";
 import { type AppPlan, isReadFromData } from "../plan.ts";
-import { haveSameParameters } from "../providers/idempotency-keys.ts";
+import { haveSameParameters, remembersKey } from "../providers/idempotency-keys.ts";
 import type { ServiceProcess } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
 
@@ -39,7 +39,8 @@ export class JobSideEffectLog {
     traffic.workCount += 1;
     // A call with the same idempotency key and content counts once, since the receiver would deduplicate it.
     const last = this.seen.findLast(({ key }) => key !== undefined && key === effect.key);
-    if (last && !(last.call && effect.call && !haveSameParameters(last.call, effect.call))) last.wasRepeated = true;
+    const isChanged = last?.call && effect.call && !haveSameParameters(last.call, effect.call);
+    if (last && !isChanged && remembersKey(last, effect.atMs)) last.wasRepeated = true;
     else this.seen.push(effect);
   }
 

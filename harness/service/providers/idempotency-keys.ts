@@ -5,20 +5,17 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ProviderOptions, ReceivedCall } from "../../contracts/app-scenario.ts";
 import { readIdempotencyKey } from "../../core/idempotency.ts";
-import type { Assumption } from "../../verdict/property.ts";
 import { formatRoute, isMail, isReadOnly, readContent } from "./calls.ts";
 import { findProvider, type KeyRule, listKeyRules, RESEND_MAIL_KEY, rejectReusedKey } from "./providers.ts";
 
 export interface IdempotencyKey extends Omit<KeyRule, "read" | "advice"> {
   /** The key, prefixed with the host or endpoint within which it must be unique. */
   id: string;
-  /** True if neither the table nor the user says that the host honours the key. */
-  isAssumed: boolean;
-  /** What must be true for a repeat to count once, as a clause such as `mail.example honours the key`. */
-  condition: string | undefined;
+  /** The host, or `mail`, if neither the table nor the user says that it honours the key. */
+  assumedHost?: string;
 }
 
-type Rule = Omit<KeyRule, "advice"> & { assumption?: string };
+type Rule = Omit<KeyRule, "advice"> & Pick<IdempotencyKey, "assumedHost">;
 
 /** HTTP statuses that reject a request before it executes. A stub does not cache these for an idempotency key, so a retry is executed. */
 const UNCACHED_HTTP_STATUSES = [401, 409, 429, 502, 503, 504];
@@ -43,12 +40,13 @@ function listRules(call: ReceivedCall, host: string, { idempotencyKey }: Provide
   }
   const provider = findProvider(host);
   if (provider && isMail(call)) return provider.mailKey ? [provider.mailKey] : [];
-  if (provider) return listKeyRules(provider, new URL(call.url).pathname);
-  if (isMail(call)) return [{ ...RESEND_MAIL_KEY, assumption: "the mail server honours the key" }];
+  if (provider)
+    return listKeyRules(provider, new URL(call.url).pathname).filter((rule) => rule.appliesTo?.(call) ?? true);
+  if (isMail(call)) return [{ ...RESEND_MAIL_KEY, assumedHost: "mail" }];
   return [
     {
       read: ({ headers }) => readIdempotencyKey(headers),
-      assumption: `${host} honours the key`,
+      assumedHost: host,
       ...("idempotency-key" in call.headers && { followsStripe: true, rejectChange: rejectReusedKey }),
     },
   ];
@@ -62,22 +60,40 @@ export function findIdempotencyKey(
 ): IdempotencyKey | undefined {
   const found = isReadOnly(call) ? undefined : listRules(call, host, stub).find(({ read }) => read(call));
   if (!found) return undefined;
-  const { read, assumption, rejectChange, ...rule } = found;
+  const { read, rejectChange, ...rule } = found;
   const rejectsChange = stub.rejectsChangedParameters ?? rejectChange !== undefined;
   return {
     ...rule,
     ...(rejectsChange && { rejectChange: rejectChange ?? rejectReusedKey }),
     id: `${rule.followsStripe ? new URL(call.url).host : formatRoute(call)} ${read(call)}`,
-    isAssumed: assumption !== undefined,
-    condition: assumption ?? (rule.window && `a repeat reaches ${findProvider(host)!.name} within ${rule.window}`),
   };
 }
 
+/** Whether a key function looks for a key in this call. `() => undefined` does not, and so declares that the provider has none. */
+function looksForKey(idempotencyKey: NonNullable<ProviderOptions["idempotencyKey"]>, call: ReceivedCall): boolean {
+  let hasLooked = false;
+  const get = (_: ReceivedCall, field: string | symbol) => {
+    hasLooked ||= field === "headers" || field === "body";
+    return Reflect.get(call, field);
+  };
+  return Boolean(idempotencyKey(new Proxy(call, { get }))) || hasLooked;
+}
+
+/** Whether the table or the user says that this call's route has idempotency keys, even if the call carries none. */
+export const acceptsKeys = (call: ReceivedCall, host: string, stub: ProviderOptions): boolean =>
+  stub.idempotencyKey
+    ? looksForKey(stub.idempotencyKey, call)
+    : listRules(call, host, stub).some(({ assumedHost }) => assumedHost === undefined);
+
+/** Whether a provider still knows the key of an earlier call. The times are by the moved clock. */
+export const remembersKey = (
+  { providerKey, atMs = 0 }: { providerKey?: IdempotencyKey | undefined; atMs?: number },
+  nowMs = 0,
+): boolean => nowMs - atMs <= (providerKey?.windowMs ?? Number.POSITIVE_INFINITY);
+
 /** PUT and DELETE are idempotent by definition (RFC 9110), so their URL serves as a key. */
 export const findImplicitKey = ({ method, url }: ReceivedCall): IdempotencyKey | undefined =>
-  /^(PUT|DELETE)$/.test(method)
-    ? { id: `${method} ${url}`, isAssumed: false, condition: undefined, overwrites: true }
-    : undefined;
+  /^(PUT|DELETE)$/.test(method) ? { id: `${method} ${url}`, overwrites: true } : undefined;
 
 export const haveSameParameters = (one: ReceivedCall, other: ReceivedCall): boolean =>
   one.method === other.method && isDeepStrictEqual(readContent(one), readContent(other));
@@ -89,8 +105,6 @@ export const rejectKnownKey = (key: IdempotencyKey, call: ReceivedCall, first: R
 export const describeReusedKey = (endpoint: string): string =>
   `${endpoint} was rejected, because its idempotency key had been used with different parameters. Send the same parameters with every retry, and use a new key for each new operation.`;
 
-export const assumeIdempotent = (host: string): Assumption => ({
-  name: `idempotency keys of ${host}`,
-  message: `${host} honours idempotency keys, so a repeated call counted once. Many providers ignore them.`,
-  override: "give its stub in --scenario an idempotencyKey(call) that returns undefined if the provider ignores keys",
-});
+/** Asks the author of a scenario whether a host honours the key by which its stub has dropped a repeated call. */
+export const askForKeyRule = (host: string): string =>
+  `The run passes only if ${host} honours idempotency keys, and many providers ignore them. If it does, declare that under \`services\` in the --scenario file:\n  "${host}": { answer: YOUR_STUB, idempotencyKey: (call) => call.headers["${host === "mail" ? "resend-" : ""}idempotency-key"] }`;

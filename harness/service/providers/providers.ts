@@ -21,13 +21,15 @@ import {
 export interface KeyRule {
   /** The paths that support the key. By default, all do. It must not match a version, which is a wildcard in a call's name. */
   paths?: RegExp;
+  /** Whether the call's target supports the key, if its path does not tell. */
+  appliesTo?(call: ReceivedCall): boolean;
   read(call: ReceivedCall): unknown;
   /** The fix for a repeated call, as a sentence. */
   advice: string;
   /** True if a key is unique for the whole host, and even errors are replayed, as with Stripe. Otherwise it is unique for an endpoint. */
   followsStripe?: boolean;
-  /** How long the provider remembers a key, if a retry can easily come later. */
-  window?: string;
+  /** How long the provider remembers a key. A later repeat takes effect again. */
+  windowMs?: number;
   /** The error for a key that comes with other content. Without it, the provider drops that call. */
   rejectChange?(): Response;
   /** The error for a repeat, if the provider does not replay its first response. */
@@ -68,14 +70,17 @@ export const RESEND_MAIL_KEY: KeyRule = {
   advice: "Add a Resend-Idempotency-Key mail header that names the work.",
 };
 
+const MINUTE_MS = 60_000;
+
+const readAwsTarget = (call: ReceivedCall): string => String(readFields(call).QueueUrl ?? readFields(call).TopicArn);
+
 /** A FIFO queue or topic accepts a message without an id only if it deduplicates by content. */
 function readFifoKey(call: ReceivedCall): string | undefined {
   const fields = readFields(call);
-  const target = String(fields.QueueUrl ?? fields.TopicArn);
   const ids = (fields.Entries ? listItems(fields.Entries) : [fields]).map(
     (message) => message.MessageDeduplicationId ?? message.MessageBody ?? message.Message,
   );
-  return target.endsWith(".fifo") && ids.every(Boolean) ? `${target} ${ids}` : undefined;
+  return ids.every(Boolean) ? `${readAwsTarget(call)} ${ids}` : undefined;
 }
 
 const AWS = {
@@ -85,8 +90,9 @@ const AWS = {
 };
 
 const makeFifoRule = (kind: string): KeyRule => ({
+  appliesTo: (call) => readAwsTarget(call).endsWith(".fifo"),
   read: readFifoKey,
-  window: "5 minutes",
+  windowMs: 5 * MINUTE_MS,
   advice: `Use a FIFO ${kind}, and send a MessageDeduplicationId that names the work. A standard ${kind} recognizes no repeat.`,
 });
 
@@ -174,7 +180,7 @@ export const PROVIDERS: readonly Provider[] = [
           const headers = Object(readFields(call).headers);
           return headers.idempotencyKey ?? headers["Idempotency-Key"];
         },
-        window: "30 minutes",
+        windowMs: 30 * MINUTE_MS,
         advice:
           "Put a UUID that is derived from the work in the body's headers.idempotencyKey, and treat the error duplicate_parameter as success.",
         rejectRepeat: () =>
@@ -192,7 +198,8 @@ export const PROVIDERS: readonly Provider[] = [
     hosts: /(^|\.)s3([.-][\w.-]+)?\.amazonaws\.com$/,
     keys: [
       {
-        read: ({ method, url }) => method !== "POST" && `${method} ${url.split("?", 1)[0]}`,
+        appliesTo: ({ method }) => method !== "POST",
+        read: ({ method, url }) => `${method} ${url.split("?", 1)[0]}`,
         advice: "Derive the object's key from the work, so that a repeated PUT overwrites it.",
         overwrites: true,
       },

@@ -8,6 +8,7 @@ import type { ScenarioTrial } from "../scenario/trial.ts";
 import { formatRoute, isMail, isReadOnly, nameCall, readContent } from "./calls.ts";
 import { ANY_MAIL_HOST, answerWithSuccess, isIncidental, refuse } from "./default-stub.ts";
 import {
+  acceptsKeys,
   findIdempotencyKey,
   findImplicitKey,
   haveSameParameters,
@@ -47,6 +48,8 @@ export interface OutsideEffect {
   call: ReceivedCall;
   /** How the provider would recognize a repeat of this call. */
   providerKey: IdempotencyKey | undefined;
+  /** Whether the route is known to have idempotency keys, so that the worker can prevent a repeat. */
+  acceptsKeys: boolean;
 }
 
 /** The SMTP servers that the default stub tells apart, because the table of providers knows them. */
@@ -81,6 +84,7 @@ export class Stubs {
   /** Whether hosts without a stub of their own get the default one. */
   readonly hasDefaults: boolean;
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
+  private readonly callsWithKeyRule = new WeakSet<ReceivedCall>();
   /** Undefined if the stubs cannot send webhooks. */
   private readonly testbed: Testbed | undefined;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
@@ -120,7 +124,7 @@ export class Stubs {
         : answerWithSuccess(call);
     const key = this.findKey(call, new URL(url).hostname, stub);
     if (this.onEffect && this.isEffect(call)) {
-      const fault = await this.onEffect({ identity: nameCall(call), call, providerKey: key });
+      const fault = await this.onEffect(this.toEffect(call, key));
       if (fault === "error" || fault === "rate limit") return refuse(call, fault === "error" ? 503 : 429);
       if (fault instanceof Response) return fault;
       const response = await execute();
@@ -138,12 +142,17 @@ export class Stubs {
     return typeof service === "object" ? service : { answer: service };
   }
 
+  private toEffect(call: ReceivedCall, providerKey: IdempotencyKey | undefined): OutsideEffect {
+    return { identity: nameCall(call), call, providerKey, acceptsKeys: this.callsWithKeyRule.has(call) };
+  }
+
   private findKey(call: ReceivedCall, hostname: string, stub: ProviderOptions): IdempotencyKey | undefined {
     if (this.isRecordingTests) return undefined;
+    if (!isReadOnly(call) && acceptsKeys(call, hostname, stub)) this.callsWithKeyRule.add(call);
     const key = findIdempotencyKey(call, hostname, stub);
     if (!this.hasDefaults) return key;
     // A reused key fails a job. An unknown host may scope its keys to an endpoint, so a key on two of them must not.
-    return key?.isAssumed ? { ...key, id: `${formatRoute(call)} ${key.id}` } : (key ?? findImplicitKey(call));
+    return key?.assumedHost ? { ...key, id: `${formatRoute(call)} ${key.id}` } : (key ?? findImplicitKey(call));
   }
 
   /** Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its response or are rejected. */
@@ -188,18 +197,12 @@ export class Stubs {
 
   /** The hosts that deduplicated a call by its header, although neither their stubs nor the table of providers say that they do. */
   listAssumedIdempotent(): string[] {
-    const assumed = this.listDuplicates().filter(({ key }) => key.isAssumed);
-    return [...new Set(assumed.map(({ call }) => this.mailHosts.get(call) ?? new URL(call.url).host))];
+    return [...new Set(this.listDuplicates().flatMap(({ key }) => key.assumedHost ?? []))];
   }
 
   /** The endpoints that have dropped a call, because they knew its key. */
   listDeduplicatedCalls(): string[] {
     return this.listDuplicates().flatMap(({ call, key }) => (key.overwrites ? [] : formatRoute(call)));
-  }
-
-  /** The conditions on which repeated calls have counted once. */
-  listConditions(): string[] {
-    return [...new Set(this.listDuplicates().flatMap(({ key }) => key.condition ?? []))];
   }
 
   /** The hosts that get a route of their own. */
@@ -224,8 +227,7 @@ export class Stubs {
         this.mailHosts.set(mail, host in this.services ? hostname : "mail");
         this.received.push(mail);
         const key = this.findKey(mail, hostname, stub);
-        if (this.onEffect && this.isEffect(mail))
-          return this.onEffect({ identity: nameCall(mail), call: mail, providerKey: key });
+        if (this.onEffect && this.isEffect(mail)) return this.onEffect(this.toEffect(mail, key));
         if (key) void this.executeOnce(mail, key, async () => new Response());
         return undefined;
       },
@@ -306,6 +308,7 @@ export class Stubs {
         rows: [],
         host: this.mailHosts.get(call) ?? new URL(call.url).hostname,
         hasIdempotencyKeys: true,
+        acceptsKeys: this.callsWithKeyRule.has(call),
       };
       tables[name].hasIdempotencyKeys &&= keyed?.state === "executed";
       tables[name].rows.push(readContent(call));

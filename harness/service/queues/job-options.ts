@@ -1,40 +1,31 @@
-// Guesses how the user's own producer would add the jobs of `--bullmq`.
-import { BULLMQ_ATTEMPTS } from "../../contracts/queue.ts";
+// Chooses the options of the jobs that `--bullmq` adds.
 import type { Assumption } from "../../verdict/property.ts";
-import { type AppPlan, listSteppedFaults } from "../plan.ts";
+import { assumeRetries } from "../assumptions.ts";
+import type { AppPlan } from "../plan.ts";
 import { hasRole } from "./queues.ts";
 
-/** These attempts outlast the longest default fault. */
-const WITH_RETRIES = { attempts: 50, backoff: 2_000 };
-const ORDINARY_RETRIES = { attempts: BULLMQ_ATTEMPTS, backoff: 1_000 };
+type Runner = "stepped" | "timed";
 
-/** A fault can make a statement fail, and with BullMQ's default of one attempt, that would lose a job in every program. No fault fails a line or a request. */
-const needsRetries = ({ work, effects }: AppPlan): boolean =>
-  work.from === "bullmq" && work.jobOptions === undefined && (effects?.in === "sql" || effects?.in === "calls");
+/** The retries of a job whose real options are unknown. They let the test go on to other defects, but never earn a pass. */
+const ASSUMED_RETRIES = {
+  stepped: { attempts: 5, backoff: 1_000 },
+  /** These outlast the longest default fault. */
+  timed: { attempts: 50, backoff: 2_000 },
+};
 
-/** A stepped job needs retries, unless only an effect option observes it. */
-const getsOrdinaryRetries = (plan: AppPlan): boolean =>
-  listSteppedFaults(plan).length > 0 &&
-  plan.redelivery !== "alone" &&
-  (!plan.effects || plan.hasStubs === true) &&
-  !needsRetries(plan);
-
-export function chooseJobOptions(plan: AppPlan): Record<string, unknown> | undefined {
-  if (plan.work.from !== "bullmq") return undefined;
-  if (getsOrdinaryRetries(plan)) return plan.work.jobOptions ?? ORDINARY_RETRIES;
-  return needsRetries(plan) ? WITH_RETRIES : plan.work.jobOptions;
+function findAssumedRetries({ work, effects }: AppPlan, runner: Runner): Record<string, unknown> | undefined {
+  // An outage can fail a statement or a call, which with one attempt would lose a job in every program. It fails no log line.
+  const isNeeded = runner === "stepped" || effects?.in === "sql" || effects?.in === "calls";
+  return work.from === "bullmq" && !work.jobOptions && isNeeded ? ASSUMED_RETRIES[runner] : undefined;
 }
 
-/** The condition of a pass that needed the retries which Holdfast gave the job. Undefined if the user's own producer or options chose them. */
-export const describeRetryCondition = (plan: AppPlan): string | undefined =>
-  getsOrdinaryRetries(plan) && plan.work.from === "bullmq" && !plan.work.jobOptions
-    ? `your producer sets ${BULLMQ_ATTEMPTS} attempts`
-    : undefined;
+export const chooseJobOptions = (plan: AppPlan, runner: Runner): Record<string, unknown> | undefined =>
+  plan.work.from === "bullmq" ? (plan.work.jobOptions ?? findAssumedRetries(plan, runner)) : undefined;
 
-export function describeRetries(plan: AppPlan): Assumption | undefined {
-  if (!needsRetries(plan) || getsOrdinaryRetries(plan)) return undefined;
-  const message = `Holdfast assumed that your producer enables retries, and added the jobs with ${JSON.stringify(WITH_RETRIES)}. With BullMQ's default of one attempt, a job whose statement fails is lost.`;
-  return { name: "job-options", message, override: "--job-options" };
+/** The assumption of a pass that may have needed retries. Empty if the user's producer or options chose them. */
+export function listAssumedRetries(plan: AppPlan, runner: Runner): Assumption[] {
+  const retries = findAssumedRetries(plan, runner);
+  return retries ? [assumeRetries(retries)] : [];
 }
 
 /** The fix for a follow-up job that was added twice. Undefined unless one of these keys lists the waiting jobs of Bull or BullMQ. */

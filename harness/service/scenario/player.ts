@@ -126,7 +126,6 @@ export class ScenarioExecutor {
       reusedKeys: this.stubs.listReusedKeys(),
       assumedIdempotent: this.stubs.listAssumedIdempotent(),
       deduplicatedCalls: this.stubs.listDeduplicatedCalls(),
-      conditions: this.stubs.listConditions(),
       clock: { fromMs: this.testbed.startedAtMs, untilMs: Date.now() },
       tookMs: this.testbed.nowMs(),
     };

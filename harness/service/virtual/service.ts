@@ -148,7 +148,7 @@ export class Service {
       recorder,
       bullmq: {
         cwd: dirname(file),
-        jobOptions: chooseJobOptions(plan),
+        jobOptions: chooseJobOptions(plan, "timed"),
         databases:
           plan.work.from === "bullmq"
             ? listRedisDatabases(

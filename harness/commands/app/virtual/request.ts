@@ -1,6 +1,8 @@
 import { replayCommand } from "../../../core/config/rerun-command.ts";
 import { REAL_RUN_ONLY_FAULTS } from "../../../jobs/virtual/faults.ts";
+import { requireDeclarations, requireObservedEffects } from "../../../service/assumptions.ts";
 import { listUnseenWork } from "../../../service/plan.ts";
+import { listAssumedRetries } from "../../../service/queues/job-options.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
 import { makeAppFaultSearchRequest } from "../search-request.ts";
@@ -24,10 +26,14 @@ function listUnseen({ options }: ValidatedAppCommand): string[] {
 export async function makeVirtualAppRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
   const request = await makeAppFaultSearchRequest(app);
+  const hasFaults = options.values.faults.join() !== "none";
   // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
-  const unplayed = options.values.faults.join() === "none" ? "month" : "year";
-  if (mode.work === "jobs")
-    return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listUnseen(app)] };
+  const unplayed = hasFaults ? "year" : "month";
+  if (mode.work === "jobs") {
+    const leftOut = [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listUnseen(app)];
+    const open = [...requireObservedEffects(plan), ...requireDeclarations(plan, listAssumedRetries(plan, "timed"))];
+    return { ...request, leftOut, untested: hasFaults ? open : [] };
+  }
   const withoutVirtual = replayCommand("app", ON_BOTH_TESTBEDS, options, { seed: plan.seed });
   return { ...request, warmCommand: withoutVirtual + formatProgramArguments(command) };
 }

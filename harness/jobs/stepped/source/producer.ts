@@ -54,7 +54,12 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID, is
     const served = listBullQueues(await listKeyCopies(deployment.data.redis)).find(({ name }) => name === work.queue);
     const queue = openQueue(
       { ...work, prefix: work.prefix ?? served?.prefix },
-      { cwd, jobOptions: chooseJobOptions(plan), databases: served ? [served.db] : listRedisDatabases(env), connect },
+      {
+        cwd,
+        jobOptions: chooseJobOptions(plan, "stepped"),
+        databases: served ? [served.db] : listRedisDatabases(env),
+        connect,
+      },
       () => true,
       AbortSignal.any([deployment.signal, AbortSignal.timeout(ADD_TIMEOUT_MS)]),
     );

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { EffectComparer, listConditions } from "../../../../harness/jobs/stepped/compare-effects.ts";
+import { EffectComparer, listAssumedHosts } from "../../../../harness/jobs/stepped/compare-effects.ts";
 
 const send = (body, providerKey) => ({
   identity: "POST api.example/send",
@@ -8,7 +8,7 @@ const send = (body, providerKey) => ({
   providerKey,
 });
 const [ann, bob] = ["ann", "bob"].map((to) => send({ to, nonce: 1 }));
-const [REJECTS, DROPS, OVERWRITES] = [{ rejectChange() {} }, { condition: "it honours keys" }, { overwrites: true }];
+const [REJECTS, DROPS, OVERWRITES] = [{ rejectChange() {} }, { assumedHost: "api.example" }, { overwrites: true }];
 const keyed = (key, ...bodies) => bodies.map(([to, nonce]) => send({ to, nonce }, key));
 
 function openComparer(ignored = []) {
@@ -46,7 +46,15 @@ test.each([
   expect(comparer.areInFlight(comparer.compare(seen, [ann, bob]).repeated, [bob], [ann, bob])).toBe(isExcused);
 });
 
-test("a key's condition is stated only if a call was repeated", () => {
-  expect(listConditions(keyed(DROPS, ["ann", 1]))).toEqual([]);
-  expect(listConditions(keyed(DROPS, ["ann", 1], ["ann", 1]))).toEqual(["it honours keys"]);
+test("a host's keys are assumed only if a call was repeated", () => {
+  expect(listAssumedHosts(keyed(DROPS, ["ann", 1]))).toEqual([]);
+  expect(listAssumedHosts(keyed(DROPS, ["ann", 1], ["ann", 1]))).toEqual(["api.example"]);
+});
+
+test.each([
+  [300_000, 0],
+  [300_001, 1],
+])("a key is forgotten after its window (%i ms)", (atMs, repeats) => {
+  const [first] = keyed({ windowMs: 300_000 }, ["ann", 1]);
+  expect(openComparer().compare([first, { ...first, atMs }], [first]).repeated).toHaveLength(repeats);
 });

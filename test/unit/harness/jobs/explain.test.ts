@@ -474,14 +474,14 @@ describe("the result of testing a program with one fault after another", () => {
     });
   });
 
-  test("does not fail workers that stay stuck after a managed failover, and suggests a fix for their Redis client library", () => {
+  test("is UNKNOWN for workers that stay stuck after a managed failover, and suggests a fix for their Redis client library", () => {
     const story = `${trials({ fault: "managed-failover", tolerated: true })};; 100 0 fault managed-failover client:1
       30000 1 is refused {"command":"SET","text":"READONLY replica"}
       ${attempt(35_000, "healing", false)};; ${attempt(40_000, "new workers", true)}`;
     const [ioredis, other] = ["ioredis", "node-redis"].map((name) =>
       judge(story, {}, `${calmStory};; 0 1 is library {"name":"${name}"}`),
     );
-    expect(ioredis).toMatchObject({ verdict: "passed", trials: [{}, { recoveredAfterMs: null, harm: "limit" }] });
+    expect(ioredis).toMatchObject({ verdict: "unknown", trials: [{}, { recoveredAfterMs: null, harm: "limit" }] });
     expect(ioredis.limits[0].message).toMatch(/processes were stuck.*reconnectOnError.*--only-faults managed-failover/);
     expect(other.limits[0].message).toContain("Reconnect after");
     expect(other.limits[0].message).not.toContain("reconnectOnError");

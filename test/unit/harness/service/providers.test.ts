@@ -29,16 +29,16 @@ test.each([
   ["connect.squareup.com/v2/payments", {}, '{"idempotency_key":"k"}', 1, 200, []],
   ["api.stripe.com/v1/billing/meter_events", {}, '{"identifier":"k"}', 1, 400, []],
   ["api.stripe.com/v1/billing/meter_events", KEY, '{"identifier":"k"}', 1, 200, []],
-  ["api.brevo.com/v3/smtp/email", {}, '{"headers":{"idempotencyKey":"k"}}', 1, 400, ["within 30 minutes"]],
+  ["api.brevo.com/v3/smtp/email", {}, '{"headers":{"idempotencyKey":"k"}}', 1, 400, []],
   ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders"), 2, 200, []],
-  ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders.fifo"), 1, 200, ["within 5 minutes"]],
-  ["mail.example/send", KEY, "{}", 1, 200, ["mail.example honours"]],
-])("a repeat to %s with %j and %s counts as %i", async (url, headers, body, count, status, conditions) => {
+  ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders.fifo"), 1, 200, []],
+  ["mail.example/send", KEY, "{}", 1, 200, ["mail.example"]],
+])("a repeat to %s with %j and %s counts as %i", async (url, headers, body, count, status, assumedHosts) => {
   const { stubs, send, listCalls } = openStubs();
   await send(url, headers, body);
   expect((await send(url, headers, body)).status).toBe(status);
   expect(listCalls()).toHaveLength(count);
-  expect(stubs.listConditions()).toEqual(conditions.map((text) => expect.stringContaining(text)));
+  expect(stubs.listAssumedIdempotent()).toEqual(assumedHosts);
 });
 
 test("Resend rejects a key with other content", async () => {
@@ -52,7 +52,20 @@ test("a declared key overrides the table, and needs no reply of its own", async 
   const { stubs, send, listCalls } = openStubs({ "api.postmarkapp.com": { idempotencyKey: ({ body }) => body } });
   await send("api.postmarkapp.com/email");
   expect(await (await send("api.postmarkapp.com/email")).json()).toMatchObject({ ErrorCode: 0 });
-  expect([listCalls().length, stubs.listConditions()]).toEqual([1, []]);
+  expect([listCalls().length, stubs.listAssumedIdempotent()]).toEqual([1, []]);
+});
+
+test.each([
+  ["api.resend.com/emails", {}, "{}", true],
+  ["api.postmarkapp.com/email", {}, "{}", false],
+  ["mail.example/send", {}, "{}", false],
+  ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders"), false],
+  ["pay.example/charges", { "pay.example": { idempotencyKey: ({ headers }) => headers.key } }, "{}", true],
+  ["api.resend.com/emails", { "api.resend.com": { idempotencyKey: () => undefined } }, "{}", false],
+])("whether %s is known to have keys (%#)", async (url, services, body, expected) => {
+  const { stubs, send } = openStubs(services);
+  await send(url, {}, body);
+  expect(Object.values(stubs.listCalls())[0].acceptsKeys).toBe(expected);
 });
 
 test("the last PUT counts", async () => {
@@ -78,7 +91,7 @@ test.each([
   const mail = { url: "mailto:ann@example.com", method: "MAIL", headers: { "resend-idempotency-key": "k" }, body: "" };
   for (const copy of [mail, { ...mail }]) stubs.openMailbox(host).add(copy);
   await new Promise(setImmediate);
-  expect([stubs.isMailHost(host), listCalls().length, stubs.listConditions().length]).toEqual([
+  expect([stubs.isMailHost(host), listCalls().length, stubs.listAssumedIdempotent().length]).toEqual([
     true,
     count,
     conditions,

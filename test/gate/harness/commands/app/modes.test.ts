@@ -250,7 +250,7 @@ test.each([
   [{ skipFaults: "redeliver" }, WORKER_FAULTS.slice(1)],
   [{ onlyFaults: "provider-error", recoverWithin: "5s" }, ["provider-error"]],
   [{ recoverWithin: "5s" }, undefined],
-  [{ onlyFaults: "redeliver,worker-kill" }, undefined],
+  [{ onlyFaults: "redeliver,worker-kill" }, ["redeliver", "worker-kill"]],
   [{ effect }, undefined],
 ])(
   "harness app --bullmq with the options %j runs its single-job test with the faults %j, or not at all if they are undefined",

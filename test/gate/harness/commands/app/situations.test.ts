@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
 import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { DEFAULT_FAULTS } from "../../../../../harness/jobs/situations.ts";
 import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
 
 const CHECKS = [
@@ -44,6 +45,15 @@ describe.each([{ bullmq: "q" }, { start: "node enqueue.mjs {id}" }, { start: "no
     expect(WORKER_FAULTS.filter((fault) => !stepped.includes(fault) && !named.includes(fault))).toEqual([]);
     expect(skippedTests.join()).toContain("it needs stubs, so leave out --network host");
   });
+});
+
+test.each([{}, ...CHECKS, ...EFFECTS])("naming another fault keeps each row's runners, with %j", async (check) => {
+  const source = { start: "node enqueue.mjs {id}", ...check };
+  for (const fault of WORKER_FAULTS) {
+    const [alone] = (await plan({ ...source, onlyFaults: fault })).situations;
+    for (const other of DEFAULT_FAULTS)
+      expect((await plan({ ...source, onlyFaults: `${fault},${other}` })).situations).toContainEqual(alone);
+  }
 });
 
 test("a named outage needs no effect option, and gets stubs", async () => {
