@@ -78,12 +78,16 @@ const explanations: Record<DefaultFaultName, Explanation> = {
   },
   "provider-error": {
     effect:
-      "in the [worker test](app.md#the-worker-test), a stub refuses with 503, then with 429, or with SMTP 451, until the attempt ends",
+      "in the [worker test](app.md#the-worker-test), a stub refuses with 503, then with 429, or with SMTP 451, for 2 s and until the attempt ends",
     source: "an overloaded provider",
   },
   "provider-reply-lost": {
     effect: "in the worker test, a stub accepts a call and hangs up",
     source: "a broken connection",
+  },
+  "provider-slow": {
+    effect: "in the worker test, a stub withholds its reply until the worker gives up",
+    source: "a provider that hangs",
   },
   "second-job": {
     effect: "in the worker test, a different job runs after the first, and at each step of it and of its producer",

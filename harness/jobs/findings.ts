@@ -12,6 +12,7 @@ export const HARMS = {
   "key reused": { check: "duplicates", class: "worker ended", text: "reuses an idempotency key with other content" },
   late: { check: "recovery", class: "slow recovery", text: "misses the deadline of --recover-within" },
   "blocks the queue": { check: "recovery", class: "stuck data", text: "blocks all later jobs" },
+  "never ends": { check: "recovery", class: "stuck process", text: "never ends" },
   "forbidden line": { check: "never", class: "forbidden line", text: "prints a forbidden line" },
   "check failed": { check: "check", class: "check failed", text: "fails the check" },
 };

@@ -62,6 +62,7 @@ const SITUATIONS = {
   "provider-error": { when: "the provider refuses a call", runners: ["stepped"], needsStubs: true },
   "provider-reply-lost": { when: "the provider's reply is lost", runners: ["stepped"], needsStubs: true },
   "second-job": { when: "a different job runs", runners: ["stepped"], needsStubs: true },
+  "provider-slow": { when: "the provider answers late or never", runners: ["stepped"], needsStubs: true },
 } satisfies Record<string, Situation>;
 
 export type DefaultFaultName = keyof typeof SITUATIONS;

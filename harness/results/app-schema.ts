@@ -60,7 +60,7 @@ const crashStepSchema = z.object({
   changed: z.array(z.string()),
   /**
    * The job's outcome. `late`: done after `--recover-within`. `unknown`: still stored, but no redelivery was observable
-   * at normal clock speed. `key reused`: an idempotency key came again with other content.
+   * at normal clock speed. `key reused`: an idempotency key came again with other content. `never ends`: no timeout ended a call.
    */
   outcome: z.enum([
     "safe",
@@ -72,6 +72,7 @@ const crashStepSchema = z.object({
     "unknown",
     "wrong content",
     "key reused",
+    "never ends",
   ]),
   /** What the outcome depends on, as clauses such as `mail.example honours the key`. New results have `assumptions` instead. */
   conditions: z.array(z.string()).optional(),
@@ -85,7 +86,7 @@ const crashStepSchema = z.object({
   keyWindowMs: z.number().optional(),
   /** True if a call was repeated that was not in flight when the fault hit. */
   repeatsEarlierCalls: z.boolean().optional(),
-  /** The status with which the provider refused calls: 503, 429, or 451 for SMTP. */
+  /** The status with which the provider refused calls: 503, 429, 451 for SMTP, 409 for a concurrent repeat, or 200 for failed entries. */
   refusal: z.int().optional(),
   /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
@@ -96,7 +97,7 @@ const crashStepSchema = z.object({
    * 20, expected 10`.
    */
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
-  /** How long the job remained stored while replacement workers ran uninterrupted, measured by the workers' clock. */
+  /** How long the job remained stored while replacement workers ran uninterrupted, or how long a call waited for a reply, by the workers' clock. */
   waitedMs: z.number().optional(),
   /** For a job that ran again after a crash: the replacement worker's last commands before the repeated side effect was observed. */
   redeliveryCommands: z.array(z.string()).optional(),
@@ -157,6 +158,8 @@ const workerTestSchema = z.object({
       state: z.enum(["passed", "failed", "not guaranteed", "not tested", "not applicable"]),
       /** What became of the job, such as `once` or `lost at step 3`. */
       outcome: z.string(),
+      /** A measured limit of a pass, such as `gives up after about 30 s`. */
+      detail: z.string().optional(),
       /** The undeclared assumptions of the outcome, such as `mail.example honours the key`. They make the verdict UNKNOWN. */
       conditions: z.array(z.string()).optional(),
     }),

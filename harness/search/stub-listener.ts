@@ -14,7 +14,7 @@ const pairsOf = (raw: readonly string[]): [string, string][] =>
 
 /** Adapts a stub handler to a `node:http` listener. @param failed receives assertion failures from the handler */
 export function toRequestListener(
-  handler: (request: Request) => Response | Promise<Response>,
+  handler: (request: Request, isOpen: () => boolean) => Response | Promise<Response>,
   failed: (error: unknown) => void,
 ): RequestListener {
   return async (incoming, outgoing) => {
@@ -25,7 +25,7 @@ export function toRequestListener(
         headers: pairsOf(incoming.rawHeaders),
         body: body.length > 0 ? body : null,
       });
-      const response = await handler(request);
+      const response = await handler(request, () => !incoming.socket.destroyed);
       // Send the immediately available parts of the response in one packet.
       const { socket } = incoming;
       socket.cork();

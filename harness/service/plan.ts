@@ -76,6 +76,7 @@ export const WORKER_FAULTS = [
   "worker-terminate",
   "provider-error",
   "provider-reply-lost",
+  "provider-slow",
 ] as const;
 export type WorkerFault = (typeof WORKER_FAULTS)[number];
 

@@ -38,11 +38,11 @@ const describeConditions = (conditions: readonly string[]): string =>
     ? `, if ${joinWithAnd([...new Set(conditions)].map((one) => escapeAndTruncate(one, 120)))}`
     : "";
 
-function showOutcome({ state, outcome, conditions = [] }: WorkerTest["rows"][number]): TableCell {
+function showOutcome({ state, outcome, detail, conditions = [] }: WorkerTest["rows"][number]): TableCell {
   const text = escapeAndTruncate(outcome);
   // A pass that rests on an assumption gets no tick.
   if (state === "passed" && conditions.length > 0) return text + describeConditions(conditions);
-  if (state === "passed") return { text: `✓ ${text}`, tone: "good" };
+  if (state === "passed") return { text: `✓ ${text}${detail ? ` (${escapeAndTruncate(detail)})` : ""}`, tone: "good" };
   if (state === "failed") return { text: `✗ ${text}`, tone: "bad" };
   if (state === "not guaranteed") return `${text} (once is not guaranteed)`;
   return text === "" ? state : `${state}: ${text}`;

@@ -124,6 +124,7 @@ test.each([
   expect(listAppCommands(jobs.nightly).map((line) => (/--virtual/.test(line) ? "virtual" : "real"))).toEqual(nightly);
   expect(JSON.stringify(jobs.gate)).toContain("apparmor");
   expect(stdout).toMatch(note);
+  expect("compare" in jobs).toBe(!args.startsWith("--bullmq"));
 });
 
 test("init --ci writes nothing if the gate cannot start", async () => {

@@ -44,6 +44,14 @@ test("a follow-up job with a short delay counts as its origin's work", async () 
   expect(rows, text).toEqual(["passed: once", "passed: once"]);
 });
 
+test.each([
+  ["oneKey", "redeliver"],
+  ["digest", "second-job"],
+])("the correct worker %s passes %s", async (handler, fault) => {
+  const { exitCode, text } = await run(handler, fault);
+  expect(exitCode, text).toBe(0);
+});
+
 test("a follow-up job that is added twice needs a jobId, and then passes", async () => {
   const broken = await run("forwards", "redeliver,worker-terminate", "--bail");
   expect(broken.text).toContain("Fix: Add the follow-up job with a `jobId`");

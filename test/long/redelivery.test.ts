@@ -109,7 +109,7 @@ describe("delivering a queued job twice", () => {
   ])("the worker %s passes only without the faults '%s'", async (variables, faults) => {
     const strict = await run(variables);
     expect(strict.exitCode, strict.said).toBe(faults ? 1 : 0);
-    const others = "second-job,worker-kill,worker-terminate,provider-error,provider-reply-lost";
+    const others = "second-job,worker-kill,worker-terminate,provider-error,provider-reply-lost,provider-slow";
     const { exitCode, said } = await run(variables, ["--skip-faults", [others, faults || []].flat().join(), ...WORKER]);
     expect(exitCode, said).toBe(0);
   });

@@ -27,6 +27,10 @@ test.each([
   ["retries", "provider-error", "lost", "Throw when the call fails"],
   ["patient", "provider-error", "lost", "Throw when the call fails"],
   ["fallsBack", "provider-reply-lost", "repeated", "Fall back only after"],
+  ["silent", "provider-slow", "never ends", "Give the call a timeout"],
+  ["abandons", "provider-slow", "repeated", "Cancel the call"],
+  ["declines", "provider-reply-lost", "half-done after 409", "Treat 409"],
+  ["batch", "provider-error", "lost", "`Failed` list"],
   ["list", "worker-kill", "repeated", "marker after each"],
 ])("the worker %s fails under %s, and its fix passes", async (handler, fault, outcome, fix) => {
   const broken = await runOrders(handler, fault, false);
@@ -70,6 +74,29 @@ test.each([
   const guarantee = ["--guarantee", "exactly-once"];
   const { exitCode, rows, text } = await runOrders("attemptKey", "provider-reply-lost", isFixed, ...guarantee);
   expect([exitCode, rows], text).toEqual([code, [row]]);
+});
+
+test("attempts without a backoff are used up by a refusal of two seconds", async () => {
+  const { rows, text } = await runOrders("key", "provider-error", true, "--job-options", '{"attempts":3}');
+  expect(rows, text).toEqual(["failed: lost"]);
+  expect(text).toContain("`attempts` and `backoff`");
+});
+
+test.each([["redis"], ["postgres", "--postgres", "schema.sql"]])("once() in %s passes", async (store, ...options) => {
+  const words = [
+    "app",
+    "--bullmq",
+    "receipts",
+    "--out",
+    folderForTest(),
+    ...options,
+    "--",
+    "node",
+    "worker.mjs",
+    store,
+  ];
+  const { exitCode, stdout } = await startHarness(words, "examples/once");
+  expect(exitCode, stdout).toBe(0);
 });
 
 test("a title shows where two long calls differ", async () => {

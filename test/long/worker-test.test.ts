@@ -17,8 +17,8 @@ function saveScenario(source: string): string[] {
 }
 
 test.each([
-  ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED]],
-  ["logsAttempts twoKeys prefix abrupt", Array(7).fill(ONCE)],
+  ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED, ONCE]],
+  ["logsAttempts twoKeys prefix abrupt", Array(8).fill(ONCE)],
 ])("harness app passes the correct mail worker '%s' under every fault", async (traits, expected) => {
   const { exitCode, rows, text } = await runMailer(traits, "--assume", "harmless=POST alerts.example/page");
   expect([exitCode, rows], text).toEqual([0, expected]);
@@ -193,7 +193,7 @@ test.runIf(findSidekiq())(
   "a Sidekiq worker with an idempotency key does its job exactly once under every fault except a crash, which loses the job",
   async () => {
     const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
-    expect(rows, text).toEqual([ONCE, ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);
+    expect(rows, text).toEqual([ONCE, ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE, ONCE]);
     expect(text).toContain("default fetch removes a job from Redis before it runs");
     expect(text).not.toContain("Fix:");
   },

@@ -1,6 +1,6 @@
 // What a workflow must know of the project that it tests.
-import { existsSync, realpathSync } from "node:fs";
-import { dirname, join, relative, resolve, sep } from "node:path";
+import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { readManifest } from "../../commands/manifest.ts";
 import { tryRunGit } from "../../commands/version.ts";
 
@@ -49,9 +49,10 @@ export function readProject(cwd: string): Project {
     root,
     folder: fromRoot(here),
     branch: findMainBranch(here),
-    node: versionFile
-      ? { "node-version-file": fromRoot(versionFile) }
-      : { "node-version": process.versions.node.split(".")[0]! },
+    node:
+      versionFile && !pinsOlderNode(versionFile)
+        ? { "node-version-file": fromRoot(versionFile) }
+        : { "node-version": process.versions.node.split(".")[0]! },
     install: { command: install, folder: fromRoot(folder) },
     build: readManifest(here).scripts.build && `${name} run build`,
     missingPackages: [...new Set([here, folder])].flatMap((one) => findMissingPackages(one, root)),
@@ -88,6 +89,19 @@ function findVersionFile(folder: string): string | undefined {
   const { volta, engines } = readManifest(folder);
   const names = [".nvmrc", ".node-version", ...((volta ?? engines) ? ["package.json"] : [])];
   return names.map((name) => join(folder, name)).find((file) => existsSync(file));
+}
+
+const OLDEST_NODE = { major: 20, minor: 19 };
+
+/** Whether `actions/setup-node` would install a Node on which Holdfast does not run. It takes the newest version that a range allows. */
+function pinsOlderNode(file: string): boolean {
+  const { volta, engines } = readManifest(dirname(file));
+  const pinned =
+    basename(file) === "package.json" ? (Object(volta).node ?? Object(engines).node) : readFileSync(file, "utf8");
+  const newest = String(pinned).split("||").at(-1)!.trim();
+  const [, operator, major, minor] = /^([\^~=v]*)(\d+)(?:\.(\d+))?/.exec(newest) ?? [];
+  if (Number(major) !== OLDEST_NODE.major) return Number(major) < OLDEST_NODE.major;
+  return operator !== "^" && Number(minor) < OLDEST_NODE.minor;
 }
 
 /** The user is likely on a branch of their own, so that one comes last. */

@@ -33,6 +33,8 @@ export interface Subject {
   gate: string;
   /** The command whose reports are compared between base and head. Absent: that of the gate. */
   compared?: string;
+  /** True if its reports have no measurements, so that a comparison could only repeat the gate's verdict. */
+  hasNoMeasurements?: boolean;
   /** The git pathspecs whose changes need a comparison. Absent: any file but documentation. */
   watched?: string[] | undefined;
   nightly: { name: string; command: string }[];
@@ -166,6 +168,7 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
     id: "app",
     name: isVirtual ? "the service in virtual time" : "the service",
     status: result?.status ?? "interrupted",
+    hasNoMeasurements: plan.workerFaults !== undefined,
     gate: app(isVirtual, [], "--seed 1", ...(schedules === undefined ? [] : [`--schedules ${schedules}`])),
     nightly: [
       makeNightlyStep(isVirtual, isVirtual || work === "actions"),

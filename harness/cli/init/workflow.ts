@@ -34,6 +34,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   const languages = new Set(subjects.flatMap((subject) => subject.languages ?? []));
   const setups = [...languages].map((language) => planLanguageSetup(language, project));
   const first = [...setups.flatMap(({ steps }) => steps), ALLOW_NAMESPACES];
+  const compared = subjects.filter(({ hasNoMeasurements }) => !hasNoMeasurements);
   const workflow = {
     name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
     on: { pull_request: {}, push: { branches: [branch] }, schedule: [{ cron: "17 3 * * *" }], workflow_dispatch: {} },
@@ -42,12 +43,14 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     ...(folder !== "." && { defaults: { run: { "working-directory": folder } } }),
     jobs: {
       gate: makeJob("gate", ["pull_request", "push"], [...first, ...listGateSteps(subjects)], project),
-      compare: makeJob(
-        "comparison",
-        ["pull_request"],
-        [...first, ...listCompareSteps(subjects, setups, project)],
-        project,
-      ),
+      ...(compared.length > 0 && {
+        compare: makeJob(
+          "comparison",
+          ["pull_request"],
+          [...first, ...listCompareSteps(compared, setups, project)],
+          project,
+        ),
+      }),
       nightly: makeJob(
         "nightly",
         ["schedule", "workflow_dispatch"],
@@ -58,7 +61,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   };
   return {
     path: `.github/workflows/holdfast${folder === "." ? "" : `-${folder.replace(/[^\p{L}\d]+/gu, "-")}`}.yml`,
-    does: `tests ${joinWithAnd(subjects.map(({ name }) => name))} for each pull request and each night, and compares base and head`,
+    does: `tests ${joinWithAnd(subjects.map(({ name }) => name))} for each pull request and each night${compared.length > 0 ? ", and compares base and head" : ""}`,
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
@@ -92,7 +95,7 @@ function makeJob(artifact: string, events: readonly string[], steps: readonly ob
   const { folder, node, install, build } = project;
   return {
     if: events.map((event) => `github.event_name == '${event}'`).join(" || "),
-    "runs-on": "ubuntu-latest",
+    "runs-on": "ubuntu-24.04",
     "timeout-minutes": 60,
     steps: [
       // The commit of a pull request is a merge, and its first parent is the base.

@@ -8,6 +8,7 @@ import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
 import { failEachCall, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
+import { withholdEachReply } from "../../jobs/stepped/slow-provider.ts";
 import { DefectiveJob, FailingJob, UntestableJob } from "../../jobs/stepped/source/first-run.ts";
 import { describeMissingEffect } from "../../jobs/stepped/source/source.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
@@ -24,6 +25,7 @@ const LIVE_FAULTS = {
   "worker-terminate": terminateDuringJob,
   "provider-error": (job: PreparedJob, show: ShowActivity) => failEachCall(job, "error", show),
   "provider-reply-lost": (job: PreparedJob, show: ShowActivity) => failEachCall(job, "lost reply", show),
+  "provider-slow": withholdEachReply,
 };
 
 export interface SteppedRun {
@@ -111,8 +113,11 @@ async function injectFaults(
     seen.leftOut.push("--check while one job is stepped (it fails after that job, even without a fault)");
   seen.library = prepared.job.recording.library?.name;
   seen.leftOut.unshift(...describeDelayedJobs(prepared.job.recording));
-  // SIGTERM comes last, because it ends the workers that the other situations share.
-  for (const fault of faults.toSorted((a, b) => Number(a === "worker-terminate") - Number(b === "worker-terminate"))) {
+  seen.fixedClockReason = prepared.job.testbed.fixedClockReason;
+  // These faults come last, because they end the workers that the other situations share.
+  const rank = (fault: string) => ["worker-terminate", "provider-slow"].indexOf(fault);
+  for (const fault of faults.toSorted((a, b) => rank(a) - rank(b))) {
+    if (fault === "provider-slow" && seen.fixedClockReason) continue;
     const { needsStubs, when } = getSituation(fault);
     if ((needsStubs && seen.job!.calls.length === 0) || !continues()) continue;
     show(when);

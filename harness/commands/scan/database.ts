@@ -5,7 +5,7 @@ import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
 import type { Package } from "./project.ts";
 
-const CLIENTS = ["pg", "postgres", "pg-promise", "slonik", "pg-boss"];
+const CLIENTS = ["pg", "postgres", "pg-promise", "slonik", "pg-boss", "graphile-worker"];
 const PYTHON_CLIENT = /^(import|from) (psycopg|asyncpg)|postgresql(\+\w+)?:\/\/|backends\.postgresql/m;
 /** Matches a file that may reach the database, directly or through an ORM. */
 const USES_DATABASE =

@@ -11,6 +11,7 @@ import { findEnvDefaults, listTestSettings } from "./variables.ts";
 /** The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a worker. */
 const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string) => string }[] = [
   { name: "pg-boss", pattern: /\.work[(<]/ },
+  { name: "graphile-worker", pattern: /\b(taskList|taskDirectory|runTaskList)\b/ },
   { name: "bee-queue", pattern: /\.process\(/ },
   { name: "Celery", pattern: /= *Celery\(/, start: (module) => `celery -A ${module} worker` },
   { name: "RQ", pattern: /^from rq import .*\bQueue\b/m, start: () => "rq worker --url {url}" },

@@ -2,10 +2,11 @@
 // test/long/job-advice.test.ts has a broken worker, its fix and a decoy for each.
 import { isReadOnly } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { nameOnceFile } from "../../service/providers/advice.ts";
 import type { FailedStep } from "./crash-steps.ts";
 
-const MARK_AFTERWARDS =
-  "The retry stopped at an earlier write. If that is a lock, postpone the job instead of finishing it. Otherwise, mark the job as done after its call, not before. See holdfast/examples/bullmq-handler.";
+const markAfterwards = ({ text }: TimelineEntry): string =>
+  `The retry stopped at an earlier write. If that is a lock, wait or postpone the job instead of finishing it. Otherwise, mark the job as done after its call, not before. ${nameOnceFile(/^(INSERT|UPDATE|WITH)\b/i.test(text))} does both.`;
 const POSTPONE =
   "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
 const RELEASE_ON_FAILURE = "Release the job's lock or claim when its call fails, so that a retry can take it.";
@@ -50,27 +51,30 @@ export function isBlockedAlike(one: FailedStep, other: FailedStep): boolean {
 
 /** How a job gets further attempts in the queues that give a dead worker's job none of their own. */
 const RETRY_OPTIONS: Readonly<Record<string, string>> = {
-  "pg-boss": "Send the job with a `retryLimit`. pg-boss also uses a retry to take back a dead worker's job.",
+  "pg-boss":
+    "Send the job with a `retryLimit` and a `retryDelay`. pg-boss also uses a retry to take back a dead worker's job.",
   "graphile-worker": "Add the job with a higher `maxAttempts`. A dead worker's attempt counts, too.",
 };
 
 const isBull = (library: string): boolean => library.startsWith("Bull");
 
-/** @param hasRetries whether the job is known to have had further attempts */
+/** @param hasRetries whether the job is known to have had retries that outlast the refusals */
 export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries: boolean): string | undefined {
   const { state } = step.ending ?? {};
-  const isBlocked = findBlockingWrite(step) !== undefined;
+  const blocking = findBlockingWrite(step);
   if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? ADD_RETRIES;
-  if (state === "failed") return isBlocked ? RELEASE_ON_FAILURE : undefined;
-  if (isBlocked && state !== "completed") return MARK_AFTERWARDS;
+  if (state === "failed") return blocking ? RELEASE_ON_FAILURE : undefined;
+  if (blocking && state !== "completed") return markAfterwards(blocking);
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
-  return state === "completed" || (isBull(library) && !state) ? FAIL_WITH_CALL : undefined;
+  const mayDeleteJobs = isBull(library) || library === "graphile-worker";
+  return state === "completed" || (mayDeleteJobs && !state) ? FAIL_WITH_CALL : undefined;
 }
 
 export function adviseOnCrash(step: FailedStep, library: string): string | undefined {
   const { ending, storedIn = [] } = step;
   const blocking = isRedelivered(step) && findBlockingWrite(step);
-  if (blocking) return ending?.state === "failed" && /^EVAL| [PE]X /i.test(blocking.text) ? POSTPONE : MARK_AFTERWARDS;
+  if (blocking)
+    return ending?.state === "failed" && /^EVAL| [PE]X /i.test(blocking.text) ? POSTPONE : markAfterwards(blocking);
   if (isRedelivered(step)) return undefined;
   if (ending?.state === "failed") return RETRY_OPTIONS[library];
   if (library === "Celery")

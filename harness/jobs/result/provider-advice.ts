@@ -10,6 +10,9 @@ const RECORD_PROGRESS =
   'Give each call its own idempotency key, or set a "done" marker after each, so that a retry skips the calls that succeeded.';
 const FALL_BACK_AFTER_REFUSAL =
   "Fall back only after a reply that proves a refusal. Without a reply, retry the same call with the same key.";
+const RETRY_CONFLICT =
+  "Treat 409 like a 5xx status: the first call may still succeed, so throw an error that the queue retries.";
+const CHECK_FAILED_ENTRIES = "Check the reply's `Failed` list, and throw or resend its entries.";
 const RETRY_RATE_LIMIT = "Treat 429 like a 5xx status: throw an error that the queue retries.";
 
 /** The names of the calls that a step lost or repeated. An effect whose name varies between runs has none. */
@@ -36,6 +39,8 @@ export function adviseOnCalls(step: FailedStep): string | undefined {
   if (step.hasFallenBack) return FALL_BACK_AFTER_REFUSAL;
   if (step.keyWindowMs)
     return `Make the queue return a dead worker's job within ${formatDurationMs(step.keyWindowMs)}.`;
+  if (refusal === 409 && step.ending?.state !== "failed") return RETRY_CONFLICT;
+  if (refusal === 200 && outcome !== "repeated") return CHECK_FAILED_ENTRIES;
   // A rate limit is injected only after the job has survived a 503.
   if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")
     return RETRY_RATE_LIMIT;

@@ -4,9 +4,11 @@ import { formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
 import { nameProvider } from "../../service/providers/advice.ts";
-import { chooseJobOptions } from "../../service/queues/job-options.ts";
+import { findRetrySpanMs } from "../../service/queues/job-options.ts";
 import { chooseJobFix, formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
+import { MIN_OUTAGE_MS } from "../stepped/live-faults.ts";
+import { MAX_SILENCE_MS } from "../stepped/slow-provider.ts";
 import {
   doubtLogLine,
   explainCrashInQueue,
@@ -25,10 +27,17 @@ const MAX_STEPS = 40;
 
 const NO_STALLED_CHECK =
   "The job stayed in its queue, and no process checked for stalled jobs. BullMQ 1 needs a QueueScheduler for that and for delayed retries, and later versions have the option skipStalledCheck. If another process does this check, start both with --role.";
+const ADD_TIMEOUT = "Give the call a timeout, such as `signal: AbortSignal.timeout(30_000)`.";
+const STOP_ABANDONED_ATTEMPT =
+  "Cancel the call when the timeout fires, with an AbortSignal. Promise.race lets the abandoned attempt run on beside its retry.";
 const SIDEKIQ_FETCH =
   "Sidekiq's default fetch removes a job from Redis before it runs, so no job code can prevent this.";
 
-function describeCause(fault: StagedFault, { after, kind, refusal }: FailedStep): string {
+function describeCause(fault: StagedFault, { after, kind, refusal, outcome }: FailedStep): string {
+  if (fault === "provider-slow")
+    return `${nameProvider([after])} ${outcome === "never ends" ? "does not answer" : "answers after the worker's timeout"}`;
+  if (refusal === 409) return `${nameProvider([after])} rejects a concurrent repeat with 409`;
+  if (refusal === 200) return `${nameProvider([after])} lists a batch's entries as failed`;
   if (fault === "provider-error") return `${nameProvider([after])} refuses with ${refusal}`;
   if (kind === "child process") return "the child process that runs it is killed";
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
@@ -38,11 +47,15 @@ function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library 
   const { outcome, affected = [], kind } = step;
   const isMissing = outcome === "lost" || outcome === "half-done";
   if (fault === "worker-terminate") return adviseOnShutdown(step, library);
+  if (outcome === "never ends") return ADD_TIMEOUT;
+  if (fault === "provider-slow" && step.repeatsEarlierCalls) return STOP_ABANDONED_ATTEMPT;
   const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
   const ofCalls = isOwnEffect ? undefined : adviseOnCalls(step);
   if (ofCalls) return ofCalls;
+  if (fault !== "worker-kill" && isMissing && listAffectedCalls(step).length === 0 && step.differences?.length)
+    return undefined;
   if (fault !== "worker-kill" && isMissing)
-    return adviseOnFailedCall(step, library, Number(chooseJobOptions(plan, "stepped")?.attempts) > 1);
+    return adviseOnFailedCall(step, library, (findRetrySpanMs(plan) ?? 0) >= MIN_OUTAGE_MS);
   const isOfData = kind !== undefined || affected.every((subject) => subject.startsWith("the write"));
   const ofSteps = isMissing && !isOfData ? adviseOnCrash(step, library) : undefined;
   const general =
@@ -92,6 +105,9 @@ export function explainWorkerFailure(
     ...(step.ending?.state === "failed" ? describeJobOptions(plan) : []),
     ...(outcome === "lost" && !isOwnEffect ? [] : showValues(step)),
     ...(outcome === "repeated" || isOfContent ? [] : describeEnding(step)),
+    ...(outcome === "never ends"
+      ? [`No timeout ended the call within ${MAX_SILENCE_MS / 60_000} minutes on a fast clock.`]
+      : []),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
     ...(outcome === "late" && backAfterMs !== undefined
       ? [`A new worker ran the job within ${formatNanoseconds(backAfterMs * 1e6)}.`]

@@ -1,6 +1,7 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
 import { IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
 import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
@@ -14,6 +15,7 @@ import { findingTag } from "../../results/causes.ts";
 import { assumeKeys, assumeSharedKey, listUndeclared, requireDeclarations } from "../../service/assumptions.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, explainEqualJobs, listSteppedFaults } from "../../service/plan.ts";
+import { findRetrySpanMs } from "../../service/queues/job-options.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -42,6 +44,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   /** The first failure of `--never` and of `--check`. A fault of null means that there was none. */
   checkFailures: (CheckFailure & { fault: StagedFault | null })[];
   library?: string | undefined;
+  /** Why the workers' clock cannot run fast. */
+  fixedClockReason?: string | undefined;
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
   obstacle?: string | undefined;
@@ -63,6 +67,7 @@ const STAGED_FAULTS: readonly StagedFault[] = [
   "provider-error",
   "worker-terminate",
   "provider-reply-lost",
+  "provider-slow",
   "worker-kill",
 ];
 const CHECK_CLASSES = { never: "forbidden line", check: "check failed" } as const;
@@ -115,7 +120,7 @@ function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPl
   return verdict === "held" ? { ...row, ...ONCE } : { ...row, ...NOT_TESTED };
 }
 
-function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
+function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFault): Row {
   const { calls = [] } = seen.job ?? {};
   const points = seen.crashSteps?.steps ?? [];
   const situation = {
@@ -123,22 +128,33 @@ function makeFaultRow(seen: WorkerObservations, fault: StagedFault): Row {
     "worker-terminate": "SIGTERM during the job",
     "provider-error": describeRefusals(calls),
     "provider-reply-lost": "the provider's reply is lost",
+    "provider-slow": "the provider answers late or never",
   }[fault];
   const row = { fault, situation };
   if (getSituation(fault).needsStubs && seen.job?.calls.length === 0)
     return { ...row, state: "not applicable", outcome: "no outside call" };
+  if (fault === "provider-slow" && seen.fixedClockReason)
+    return { ...row, state: "not applicable", outcome: `it needs a fast clock, but ${seen.fixedClockReason}` };
   const steps = listSteps(seen, fault);
   const describe = (step: CrashStep) =>
     points.includes(step)
       ? `${step.outcome} at step ${points.indexOf(step) + 1}`
-      : `${step.outcome}${step.refusal === 429 ? " after 429" : ""}`;
+      : `${step.outcome}${step.refusal === 429 || step.refusal === 409 ? ` after ${step.refusal}` : ""}`;
   const [failed, excused] = [steps.find(isCrashFailure), steps.find(({ excuse }) => excuse)];
   if (failed) return { ...row, state: "failed", outcome: describe(failed) };
   const ofCheck = seen.checkFailures.find((failure) => failure.fault === fault);
   if (ofCheck) return { ...row, state: "failed", outcome: CHECK_CLASSES[ofCheck.check] };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
   const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : ONCE;
-  return { ...row, ...outcome };
+  return { ...row, ...outcome, detail: describeLimit(plan, fault, steps) };
+}
+
+/** Says how long an outage the job survives, or how long a silent provider blocks it. */
+function describeLimit(plan: AppPlan, fault: StagedFault, steps: readonly CrashStep[]): string | undefined {
+  const format = (ms: number) => formatNanoseconds(Number(ms.toPrecision(2)) * 1e6);
+  if (fault === "provider-slow") return `waits about ${format(Math.max(...steps.map(({ waitedMs = 0 }) => waitedMs)))}`;
+  const spanMs = fault === "provider-error" && findRetrySpanMs(plan);
+  return spanMs ? `its retries span ${format(spanMs)}` : undefined;
 }
 
 /**
@@ -159,7 +175,7 @@ function explainUntested(seen: WorkerObservations, { fault, situation }: Row): s
   const ofRedelivery = isSearched(fault) && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
   if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;
   if (!outcome) return seen.obstacle ?? `The run did not bring about this situation: ${situation}.`;
-  if ("obstacle" in outcome) return `The fault ${fault} was not injected, because ${outcome.obstacle}.`;
+  if ("obstacle" in outcome) return `The fault ${fault} was not tested, because ${outcome.obstacle}.`;
   const open = outcome.find((step) => step.outcome === "unknown");
   if (open?.isLoggedLate) return LOGGED_LATE_MESSAGE;
   const { fixedClockReason } = seen.crashSteps ?? {};
@@ -312,7 +328,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         ? listDeliveryRows(seen)
         : fault === "second-job"
           ? makeJobPairRow(seen, plan)
-          : makeFaultRow(seen, fault),
+          : makeFaultRow(seen, plan, fault),
     )
     .map((row) => addConditions(plan, seen, row));
   const trials = rows
@@ -363,7 +379,9 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         ...(timed.leftOut ?? []),
         ...untested,
         ...rows.flatMap(({ fault, state, outcome }) =>
-          fault === "second-job" && state === "not applicable" ? `${fault} (${outcome})` : [],
+          state === "not applicable" && (fault === "second-job" || (fault === "provider-slow" && job?.calls.length))
+            ? `${fault} (${outcome})`
+            : [],
         ),
         ...seen.leftOut,
         ...(redelivery?.leftOut ?? []),

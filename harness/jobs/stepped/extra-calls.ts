@@ -27,7 +27,10 @@ export function judgeExtraCalls(
   if (extraCalls.length === 0) return step;
   const { outcome, after, changed, affected = [], ending, assumptions = [] } = step;
   const fallbacks = extraCalls.filter((call) => isDeclared(plan, assumeFallback(call)));
-  const lacksOnlyTheCall = /^(lost|half-done)$/.test(outcome) && affected.length === 1 && ending?.state !== "failed";
+  // The data may rightly name the other provider.
+  const missingCalls = affected.filter((subject) => subject.startsWith("the effect"));
+  const lacksOnlyTheCall =
+    /^(lost|half-done)$/.test(outcome) && missingCalls.length === 1 && ending?.state !== "failed";
   if (lacksOnlyTheCall && !wasAccepted && wasGivenUp) {
     const others = extraCalls.filter((call) => !fallbacks.includes(call));
     const assumed = others.map(fallbacks.length > 0 ? assumeHarmless : assumeFallback);

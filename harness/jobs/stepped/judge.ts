@@ -99,10 +99,14 @@ export class RecoveryChecker {
     return new RecoveryChecker(recording, "all data", isSameJob ? this.effects : this.effects.withoutContent());
   }
 
-  /** Returns a checker for a run in which a provider failed a call. It compares only side effects, because data may record the failure. */
+  /**
+   * Returns a checker for a run in which a provider failed a call. The job may record that failure, as in a count of attempts or a log.
+   * Its data must therefore contain what one delivery writes, and may contain more.
+   */
   forFailedCall(): RecoveryChecker {
-    const checker = this.forEffectsOf(this.recording);
+    const checker = new RecoveryChecker(this.recording, this.ignored, this.effects);
     checker.hasFailedCall = true;
+    for (const rerun of this.reruns.slice(0, 1)) checker.learnFromRerun(rerun);
     return checker;
   }
 
@@ -174,12 +178,12 @@ export class RecoveryChecker {
     const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
     const last = newestFirst[0]!;
     for (const [name, field] of diffFields(finished, last)) {
-      if (this.explainIgnored(name, field)) continue;
+      if (this.explainIgnored(name, field) || (this.hasFailedCall && !this.isWritten(name, finished))) continue;
       const history = this.isExpiring(field, last) ? this.selectBeforeExpiry(name, field, newestFirst) : newestFirst;
       const [end] = history;
       if (!end) continue;
       if (this.isSame(name, end, finished)) {
-        const kind = this.compareSize(name, history);
+        const kind = this.hasFailedCall ? undefined : this.compareSize(name, history);
         if (kind) mismatch[kind].push(this.describeOutlier(name, field, end));
         continue;
       }
@@ -191,6 +195,7 @@ export class RecoveryChecker {
       const isRepeat = !isAged(judged) && this.isRepeat(name, field, judged, crash.snapshot, aftermath);
       // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
       if (!isRepeat && isAged(end) && this.readChange(name, end).size > 0) continue;
+      if (isRepeat && this.hasFailedCall) continue;
       mismatch[isRepeat ? "repeated" : "missing"].push(this.describe(name, field, judged));
     }
     return mismatch;

@@ -6,6 +6,7 @@ import { keyPattern } from "../../redis/commands.ts";
 import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
 import { THROWS_AFTER_RETRIES } from "../../service/assumptions.ts";
 import { measureSlowdown } from "../../service/clock.ts";
+import { refuseEntries } from "../../service/providers/default-stub.ts";
 import { haveSameParameters } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasRole } from "../../service/queues/queues.ts";
@@ -29,11 +30,13 @@ const REPLY_DELAY_MS = 500;
 /** How long a worker may sleep before it retries a call by itself. */
 const OWN_RETRY_WAIT_MS = 35_000;
 
+/** The 503s of a job's first call to each route last at least this long. */
+export const MIN_OUTAGE_MS = 2_000;
 /** A provider recovers after this many refusals or this long, even if the attempt goes on, so that a worker which never gives up can finish. */
 const MAX_REFUSALS = 12;
 const MAX_REFUSAL_MS = 8_000;
 
-const NOT_REACHED: Obstacle = { obstacle: "the job did not reach its effect again" };
+export const NOT_REACHED: Obstacle = { obstacle: "the job did not reach its effect again" };
 
 /** Whether a queue has a waiting, scheduled or running job that it did not have after the recorded job. */
 const hasNewOpenKey = ({ recording }: TimedJob, { keys }: Snapshot): boolean =>
@@ -46,6 +49,8 @@ function hasEnded(job: TimedJob, now: Snapshot): boolean {
   const sent = { snapshots: [], writeKinds: listWriteKinds(job.testbed.deployment.traffic.log.commands) };
   return !hasNewOpenKey(job, now) && (!last || hasResent(sent, last));
 }
+
+const STATUSES = { error: 503, "rate limit": 429, "failed entries": 200, "key in use": 409 };
 
 const NEEDS_NEW_WORKERS: Obstacle = { obstacle: "its workers had done the job before" };
 
@@ -136,8 +141,9 @@ async function stageTermination(
 
 /**
  * Gives each of the job's outside calls a fault, in separate runs.
- * A job that survives the errors then gets a rate limit at each of its endpoints. A job that retries a lost reply by itself, as SDKs do, then
- * has those retries refused, because the queue's next attempt may send another idempotency key.
+ * A job that survives the errors then gets a rate limit at each of its endpoints, and failed entries in each batch. A job that retries a lost reply by itself, as SDKs do, then
+ * has those retries refused, because the queue's next attempt may send another idempotency key. If its provider rejects a concurrent repeat,
+ * the retry also arrives while the first call is still running.
  */
 export async function failEachCall(
   prepared: PreparedJob,
@@ -145,10 +151,19 @@ export async function failEachCall(
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
   const calls = prepared.job.recording.finished.effects.filter(({ call }) => call);
-  const names = calls.map(({ identity }) => identity);
-  const runs: CallFault[] = names.map((_, index) => ({ fault, index, lasts: fault === "error" }));
-  for (const name of fault === "error" ? new Set(names) : [])
-    if (!isMailCall(name)) runs.push({ fault: "rate limit", index: names.indexOf(name), lasts: true });
+  const firsts = calls.flatMap((call, index) =>
+    calls.findIndex(({ identity }) => isSameRoute(identity, call.identity)) === index ? { ...call, index } : [],
+  );
+  const runs: CallFault[] = calls.map((_, index) => ({
+    ...{ fault, index, lasts: fault === "error" },
+    minMs: fault === "error" && firsts.some((first) => first.index === index) ? MIN_OUTAGE_MS : 0,
+  }));
+  for (const { identity, call, providerKey, index } of firsts) {
+    if (fault === "error" && !isMailCall(identity)) runs.push({ fault: "rate limit", index, lasts: true });
+    if (fault === "error" && refuseEntries(call!)) runs.push({ fault: "failed entries", index, lasts: false });
+    if (fault === "lost reply" && providerKey?.rejectConcurrent)
+      runs.push({ fault, index, lasts: false, isStillRunning: true });
+  }
   const steps: CrashStep[] = [];
   for (const run of runs) {
     let provider: FaultyProvider | undefined;
@@ -160,7 +175,8 @@ export async function failEachCall(
       },
       { isConclusive: isPass },
     );
-    if (provider!.wasRetriedInAttempt && !run.lasts) runs.push({ ...run, lasts: true });
+    if (provider!.wasRetriedInAttempt && run.fault === "lost reply" && !run.lasts && !run.isStillRunning)
+      runs.push({ ...run, lasts: true });
     if ("obstacle" in outcome) return outcome;
     const isUndecided = run.fault === "error" && provider!.wasOutlasted && !outcome.some(isCrashFailure);
     steps.push(...(isUndecided ? await addLongRefusal(prepared, outcome, provider!, show) : outcome));
@@ -189,6 +205,10 @@ interface CallFault {
   index: number;
   /** Whether further calls to that endpoint are refused, until the job's attempt has ended. */
   lasts: boolean;
+  /** How long they are refused even after that. */
+  minMs?: number;
+  /** Whether the first repeat after a lost reply finds the call still running. */
+  isStillRunning?: boolean;
 }
 
 const isCopy = ({ call, providerKey }: OutsideEffect, first: OutsideEffect): boolean =>
@@ -208,6 +228,8 @@ class FaultyProvider {
   acceptedCalls = 0;
   lastFaultMs = 0;
   private readonly job: TimedJob;
+  /** Whether a repeat was rejected, because the first call was still running. */
+  wasInUse = false;
   private refusals = 0;
   private isHealed = false;
   private start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
@@ -218,14 +240,17 @@ class FaultyProvider {
   }
 
   async answer(call: OutsideEffect): Promise<ProviderFault | undefined> {
-    const { index, lasts, fault: first } = this.planned;
+    const { index, lasts, minMs = 0, isStillRunning = false, fault: first } = this.planned;
     const isFirst = !this.hit && this.acceptedCalls === index;
     if (isFirst) this.hit = call;
     const isSame = isFirst || (this.hit !== undefined && isSameRoute(this.hit.identity, call.identity));
     const isRetry = isSame && (await this.isInAttempt()) && !isFirst;
     this.wasRetriedInAttempt ||= isRetry;
     const refusal = first === "lost reply" ? "error" : first;
-    const fault = isFirst ? first : isRetry && lasts ? refusal : undefined;
+    const isDown = isSame && performance.now() < this.start!.atMs + minMs;
+    const isInUse = isStillRunning && isSame && !isFirst && !this.wasInUse && isCopy(call, this.hit!);
+    this.wasInUse ||= isInUse;
+    const fault = isFirst ? first : isInUse ? "key in use" : isDown || (isRetry && lasts) ? refusal : undefined;
     this.wasResent ||= isSame && !fault && isCopy(call, this.hit!);
     if (fault) this.lastFaultMs = performance.now();
     if (!fault || fault === "lost reply") this.acceptedCalls += 1;
@@ -286,13 +311,13 @@ async function failCall(
   const tester = new CrashPointTester(job, judge.forFailedCall(), () => (fault === "lost reply" ? [hit] : []));
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   if ("obstacle" in steps) return steps;
-  const refusal = isMailCall(hit.identity) ? 451 : fault === "error" ? 503 : 429;
+  const refusal = fault === "lost reply" ? provider.wasInUse && 409 : isMailCall(hit.identity) ? 451 : STATUSES[fault];
   return steps.map((step) => {
     const judged = judgeExtraCalls(step, faulted, testbed.deployment.options.plan);
     return {
       ...judged,
       ...(judged.hasFallenBack && { timeline: toStory(timeline) }),
-      ...(fault !== "lost reply" && { refusal }),
+      ...(refusal && { refusal }),
     };
   });
 }

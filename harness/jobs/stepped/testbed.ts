@@ -49,7 +49,12 @@ interface RestartOptions {
 export const isSameRoute = (one: string, other: string): boolean =>
   one === other || (isMailCall(one) && isMailCall(other));
 
-const REFUSAL_STATUSES = { error: "503", "rate limit": "429" };
+const REFUSAL_STATUSES = {
+  error: "503",
+  "rate limit": "429",
+  "failed entries": "200, with its entries under Failed",
+  "key in use": "409, because the first call is still running",
+};
 
 /** Thrown if the workers' output no longer tells which jobs were done. */
 export class MixedOutputError extends Error {}
@@ -106,7 +111,7 @@ export class CrashTestbed {
     }
     const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
     const fault = await this.onCall?.(effect);
-    if (fault === "error" || fault === "rate limit") {
+    if (fault && fault !== "lost reply") {
       Object.assign(entry, { reply: isMail(call) ? "451" : REFUSAL_STATUSES[fault], fault: "the provider refuses" });
       return fault;
     }

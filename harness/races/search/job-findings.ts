@@ -1,7 +1,6 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import { isReadOnly } from "../../redis/commands.ts";
-import type { SeenCommand } from "../../search/strategy.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
 import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
@@ -14,7 +13,7 @@ import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/t
 import type { RunVerdict } from "../judge/judge.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { JudgedRun } from "./judge-run.ts";
-import type { Profiler } from "./profiler.ts";
+import type { ActionProfile, Profiler } from "./profiler.ts";
 
 const MAX_ADVISED_PROVIDERS = 2;
 export const NEVER_PAUSED_HINT = `If your processes never pause for that long, add --skip-faults ${LONG_PAUSE}.`;
@@ -25,10 +24,14 @@ const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
   nearest.data.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
 
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
-function suggestIdempotencyFix(ruling: RunVerdict, steps: readonly SeenCommand[]): string {
+function suggestIdempotencyFix(ruling: RunVerdict, { steps, commands }: ActionProfile): string {
+  const usesPostgres = commands.some(({ sql }) => sql !== undefined);
   const calls = listWrongCalls(ruling);
-  if (calls.length > 0) return [...new Set(calls.map(adviseOnRepeat))].slice(0, MAX_ADVISED_PROVIDERS).join(" ");
-  if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined);
+  if (calls.length > 0)
+    return [...new Set(calls.map((call) => adviseOnRepeat(call, usesPostgres)))]
+      .slice(0, MAX_ADVISED_PROVIDERS)
+      .join(" ");
+  if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined, usesPostgres);
   const ofFollowUp = adviseOnFollowUp(ruling.nearest.data.map(({ table }) => table));
   if (ofFollowUp) return ofFollowUp;
   // A claim that is not atomic with the work would trade the duplicate for a lost job.
@@ -57,7 +60,7 @@ function findCause(
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
-  const fix = suggestIdempotencyFix(ruling, steps);
+  const fix = suggestIdempotencyFix(ruling, profiler.profiles.get(actions[0]!)!);
   // A job that reads something right after taking its lock may already check whether it is done.
   const afterLock = lock && steps.slice(lock.takenAt + 1).find(({ at }) => !/^BEGIN/i.test(at.command));
   const unlessChecked = (advice: string): string =>

@@ -130,16 +130,22 @@ const mayHaveOpenJob = (profiler: Profiler, { actions: [first = ""] }: ScenarioT
 
 /**
  * Lists the sequential runs in which both producers precede both jobs, so that the first job sees the second producer's data.
- * A job that has made its call cannot stand in for a later one that its producer dropped.
+ * A job that has made its call cannot stand in for a later one that its producer dropped. In a known queue, both jobs may also precede
+ * their follow-up jobs.
  */
 function listQueuedOrders(profiler: Profiler, { trial, faults }: Schedule, outcome: Outcome): SequentialRequestOrder[] {
-  const { commands, steps } = profiler.profiles.get(trial.actions[0]!)!;
+  const { commands, steps, timing } = profiler.profiles.get(trial.actions[0]!)!;
   const pausedAt = commands.findIndex(({ at }) => isDeepStrictEqual(at, faults[0]?.at));
   const hasCalled = commands
     .slice(0, Math.max(0, pausedAt))
     .some((one) => steps.includes(one) && one.isWrite && !one.sql && !one.words);
-  if (!commands.some(({ at }) => at.process === PRODUCER) || (hasCalled && !outcome.overlap?.isSecondQueued)) return [];
-  return [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode: "queued-together", actions }));
+  const isSecondQueued = outcome.overlap?.isSecondQueued === true;
+  const hasProducer = commands.some(({ at }) => at.process === PRODUCER);
+  const modes = [
+    ...(hasProducer && (isSecondQueued || !hasCalled) ? (["queued-together"] as const) : []),
+    ...(timing.job?.library && isSecondQueued ? (["before-follow-ups"] as const) : []),
+  ];
+  return modes.flatMap((mode) => [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode, actions })));
 }
 
 /** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */

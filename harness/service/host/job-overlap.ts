@@ -1,9 +1,10 @@
 // Runs a second, different job while the first job, or its producer, is paused at one of its commands.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { measureSlowdown } from "../clock.ts";
 import type { Answer, DequeuedJob, JobOverlap } from "../data/outcome.ts";
-import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
+import { isOpen, isRunning, readKnownJobs } from "../queues/known-jobs.ts";
 import { hasRole } from "../queues/queues.ts";
 import type { TimedAction } from "../scenario/testbed.ts";
 import type { Mode } from "../scenario/trial.ts";
@@ -14,6 +15,8 @@ import type { TestbedDependencies } from "./testbed-parts.ts";
 const OFFER_MS = { second: 2_000, first: 300 };
 /** Added to a producer's usual duration, after which it is assumed to wait for the paused job. */
 const PRODUCER_MARGIN_MS = 1_000;
+
+const SECOND_JOB_TIMEOUT_MS = 30_000;
 
 export class JobOverlapper {
   private readonly parts: TestbedDependencies;
@@ -36,7 +39,7 @@ export class JobOverlapper {
     const job = first.job!;
     const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
     const isBacklog = mode === "jobs-in-one-worker" && traffic.faults.length === 0;
-    const waitsForSecond = isBacklog || mode === "queued-together";
+    const waitsForSecond = isBacklog || mode === "queued-together" || mode === "before-follow-ups";
     if (isBacklog) await this.timeOutReads();
     let answers: Answer[] = [];
     await testbed.withFaults(async () => {
@@ -61,7 +64,8 @@ export class JobOverlapper {
           overlap.isSecondQueued && (await deliveries.offer(added, worker, offerMs, { label: "job 2" })).length > 0;
         overlap.isSecondTaken = isTaken && (pause !== undefined || !deliveries.hasSentLastStep(0));
         if (mode === "overlapping-jobs") await deliveries.freeWorkers();
-        if (isTaken) await this.awaitSecond(second, sentBefore);
+        if (isTaken)
+          await (mode === "before-follow-ups" ? this.awaitOneRunningJob() : this.awaitSecond(second, sentBefore));
         traffic.lane = undefined;
       }
       const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
@@ -108,6 +112,14 @@ export class JobOverlapper {
     const { testbed, deliveries } = this;
     const running = deliveries.awaitLastStep(sentBefore).then(() => testbed.waitForBackgroundWork(backgroundMs));
     await testbed.waitForRival(running, { answerMs: backgroundMs, backgroundMs });
+  }
+
+  /** Waits until a known queue lists only the held first job as running. */
+  private async awaitOneRunningJob(): Promise<void> {
+    const { data, signal } = this.parts;
+    const endMs = performance.now() + SECOND_JOB_TIMEOUT_MS;
+    while ((await readKnownJobs(data, new Map())).filter(isRunning).length > 1 && performance.now() < endMs)
+      await sleep(10, undefined, { signal });
   }
 
   /** False only if the queue shows that no job waits, now or for a later time. */

@@ -71,6 +71,14 @@ const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const BLOCKING_ADVISORY_LOCK = /\bpg_advisory_(xact_)?lock\b/i;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
+type Reply = { text: string; reply?: string | undefined };
+
+/** Whether a worker reads the key that it has just failed to set, as when one key is both lock and marker. It may still be waiting for it. */
+function inspectsRefusedLock({ text }: Reply, previous: Reply | undefined): boolean {
+  const [, key] = /^(?:GET|P?TTL) (\S+)$/.exec(text) ?? [];
+  return key !== undefined && previous?.text.startsWith(`SET ${key} `) === true && previous.reply === "nil";
+}
+
 /** Matches Redis's reply to a blocking read that timed out, in RESP2 and RESP3. */
 const NIL_REPLY = /^(\*-1|\$-1|_)\r\n$/;
 /** The byte offset of the channel name in PostgreSQL's NotificationResponse. */
@@ -421,7 +429,8 @@ export class TrafficProxy {
       this.commandOf.get(link.request!)?.entries.push(entry);
     } else if (!isIdle) {
       this.lastReplies = [...this.lastReplies.slice(1 - FAILURES_TO_DETECT_LOCK_POLLING), entry];
-      if (!connection.isBlocking) this.lastReplyOf.set(sender.name, entry);
+      if (!connection.isBlocking && !inspectsRefusedLock(entry, this.lastReplyOf.get(sender.name)))
+        this.lastReplyOf.set(sender.name, entry);
     }
     return entry;
   }

@@ -2,35 +2,44 @@
 import { parseCallName } from "./calls.ts";
 import { findProvider, listKeyRules } from "./providers.ts";
 
-const USE_MARKER = 'check and set a "done" marker inside a lock, as in holdfast/examples/bullmq-handler';
+/** The file to copy for a lock and a marker, in the store that the worker already uses. */
+export const nameOnceFile = (usesPostgres: boolean): string =>
+  `holdfast/examples/once/once-${usesPostgres ? "postgres" : "redis"}.mjs`;
+
 const PLAIN_SMTP = "Plain SMTP does not recognize a repeated mail";
 
 export const REUSED_KEY_FIX =
   "Send the same content with each retry, so take times and random values from the job's data. Give each different call its own key.";
 
-/** What the table knows about the call with this name. `keyAdvice` is undefined if its provider has no key for it. */
+/** What the table knows about the call with this name. `keyAdvice` is undefined if its route is known to have no key. */
 function lookUp(name: string): { provider: string; keyAdvice: string | undefined } | undefined {
   const { host = "", path = "" } = parseCallName(name) ?? {};
   const provider = findProvider(host);
-  return provider && { provider: provider.name, keyAdvice: listKeyRules(provider, path)[0]?.advice };
+  const keyAdvice = provider && listKeyRules(provider, path)[0]?.advice;
+  return provider && (keyAdvice || provider.keylessPaths?.test(path))
+    ? { provider: provider.name, keyAdvice }
+    : undefined;
 }
+
+const findProviderName = (name: string): string | undefined => findProvider(parseCallName(name)?.host ?? "")?.name;
 
 /** The provider's name for a report, such as `Resend`. @param names the calls, which may go to several providers */
 export function nameProvider(names: readonly string[]): string {
   const [only, other] = new Set(
-    names.map((name) => lookUp(name)?.provider ?? (parseCallName(name) ? "the provider" : "the mail server")),
+    names.map((name) => findProviderName(name) ?? (parseCallName(name) ? "the provider" : "the mail server")),
   );
   return only !== undefined && other === undefined ? only : "a provider";
 }
 
 /** The fix for a call that a redelivery repeats. @param name undefined if only an effect option saw the call */
-export function adviseOnRepeat(name: string | undefined): string {
+export function adviseOnRepeat(name: string | undefined, usesPostgres = false): string {
+  const useMarker = `keep a "done" marker: copy once(name, work) from ${nameOnceFile(usesPostgres)}`;
   if (name === undefined)
-    return `If the provider honours idempotency keys, send one that names the work. Otherwise, ${USE_MARKER}.`;
+    return `If the provider honours idempotency keys, send one that names the work. Otherwise, ${useMarker}.`;
   const [call, known] = [parseCallName(name), lookUp(name)];
-  if (!call) return `${PLAIN_SMTP}, so ${USE_MARKER}. Resend's server honours a Resend-Idempotency-Key mail header.`;
-  if (known) return known.keyAdvice ?? `${known.provider} has no idempotency key for this call, so ${USE_MARKER}.`;
-  return `If ${call.host} honours idempotency keys, send one that names the work. Otherwise, ${USE_MARKER}. To declare its key, pass --scenario a file with: export default { services: { "${call.host}": { idempotencyKey: (call) => call.headers["idempotency-key"] } } }`;
+  if (!call) return `${PLAIN_SMTP}, so ${useMarker}. Resend's server honours a Resend-Idempotency-Key mail header.`;
+  if (known) return known.keyAdvice ?? `${known.provider} has no idempotency key for this call, so ${useMarker}.`;
+  return `If ${call.host} honours idempotency keys, send one that names the work. Otherwise, ${useMarker}.`;
 }
 
 /** Whether anything prevents the repeat of a call whose outcome the worker could not learn or record, and how. */
@@ -44,7 +53,7 @@ export function adviseOnCallInFlight(name: string): string {
 
 /** The line that exempts a POST which only reads. Empty if the calls are known to send something. */
 export function suggestReadOnly(names: readonly string[]): string[] {
-  const mayRead = (name: string) => name.startsWith("POST ") && (lookUp(name)?.provider ?? "OpenAI") === "OpenAI";
+  const mayRead = (name: string) => name.startsWith("POST ") && (findProviderName(name) ?? "OpenAI") === "OpenAI";
   const routes = [...new Set(names.filter(mayRead))];
   if (routes.length === 0) return [];
   return [

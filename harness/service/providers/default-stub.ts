@@ -39,6 +39,10 @@ export function answerWithSuccess(call: ReceivedCall): Response {
   return isAwsQuery ? replyAsAws(call) : Response.json(success);
 }
 
+/** The reply to a batch whose entries all failed. Undefined unless the call is a batch, and its provider reports failures that way. */
+export const refuseEntries = (call: ReceivedCall): Response | undefined =>
+  findProvider(new URL(call.url).hostname)?.refuseEntries?.(call);
+
 /** Refuses a call for now. The default body has the fields in which common SDKs look for an error. */
 export function refuse(call: ReceivedCall, status: 429 | 503): Response {
   const message = status === 429 ? "Too Many Requests" : "Service Unavailable";

@@ -8,7 +8,9 @@ import { readIdempotencyKey } from "../../core/idempotency.ts";
 import { formatRoute, isMail, isReadOnly, readContent } from "./calls.ts";
 import { findProvider, type KeyRule, listKeyRules, RESEND_MAIL_KEY, rejectReusedKey } from "./providers.ts";
 
-export interface IdempotencyKey extends Omit<KeyRule, "read" | "advice"> {
+export interface IdempotencyKey extends Omit<KeyRule, "read" | "advice" | "explainInvalid"> {
+  /** Why the provider rejects this key. */
+  defect?: string | undefined;
   /** The key, prefixed with the host or endpoint within which it must be unique. */
   id: string;
   /** The host, or `mail`, if neither the table nor the user says that it honours the key. */
@@ -40,10 +42,13 @@ function listRules(call: ReceivedCall, host: string, { idempotencyKey }: Provide
   }
   const provider = findProvider(host);
   if (provider && isMail(call)) return provider.mailKey ? [provider.mailKey] : [];
-  if (provider)
-    return listKeyRules(provider, new URL(call.url).pathname).filter((rule) => rule.appliesTo?.(call) ?? true);
+  const { pathname } = new URL(call.url);
+  const known = provider ? listKeyRules(provider, pathname).filter((rule) => rule.appliesTo?.(call) ?? true) : [];
+  if (known.length > 0 || provider?.keylessPaths?.test(pathname)) return known;
   if (isMail(call)) return [{ ...RESEND_MAIL_KEY, assumedHost: "mail" }];
   return [
+    // A known provider's other routes may take its usual key.
+    ...(provider?.keys ?? []).map(({ read }) => ({ read, assumedHost: host })),
     {
       read: ({ headers }) => readIdempotencyKey(headers),
       assumedHost: host,
@@ -60,10 +65,11 @@ export function findIdempotencyKey(
 ): IdempotencyKey | undefined {
   const found = isReadOnly(call) ? undefined : listRules(call, host, stub).find(({ read }) => read(call));
   if (!found) return undefined;
-  const { read, rejectChange, ...rule } = found;
+  const { read, rejectChange, explainInvalid, ...rule } = found;
   const rejectsChange = stub.rejectsChangedParameters ?? rejectChange !== undefined;
   return {
     ...rule,
+    defect: explainInvalid?.(String(read(call)), call),
     ...(rejectsChange && { rejectChange: rejectChange ?? rejectReusedKey }),
     id: `${rule.followsStripe ? new URL(call.url).host : formatRoute(call)} ${read(call)}`,
   };

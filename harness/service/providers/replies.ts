@@ -24,11 +24,56 @@ const toXml = (text: string, status = 200): Response =>
 export const readAwsAction = (call: ReceivedCall): string =>
   call.headers["x-amz-target"]?.split(".").at(-1) ?? String(readFields(call).Action ?? "");
 
+/** The entries of an SQS or SNS batch, which the query protocol numbers in the names of its fields. Undefined for any other call. */
+export function listAwsEntries(call: ReceivedCall): Row[] | undefined {
+  if (!/^(SendMessage|Publish)Batch$/.test(readAwsAction(call))) return undefined;
+  const entries = listItems(readFields(call).Entries);
+  for (const [name, value] of Object.entries(readFields(call))) {
+    const [, number, field] = /^\w+RequestEntr(?:y|ies\.member)\.(\d\d?)\.(\w+)$/.exec(name) ?? [];
+    if (field) entries[Number(number) - 1] = { ...entries[Number(number) - 1], [field]: value };
+  }
+  return entries.filter(Boolean);
+}
+
+const toXmlFields = (fields: Row): string =>
+  Object.entries(fields)
+    .map(([name, value]) => `<${name}>${value}</${name}>`)
+    .join("");
+
 /** The query protocol of AWS expects XML that is named after the action. */
-export function replyAsAws(call: ReceivedCall, result = `<MessageId>${makeUuid(call)}</MessageId>`): Response {
+const wrapAwsResult = (action: string, result: string): Response =>
+  toXml(`<${action}Response><${action}Result>${result}</${action}Result></${action}Response>`);
+
+function replyToAwsBatch(call: ReceivedCall, Successful: readonly Row[], Failed: readonly Row[]): Response {
   const action = readFields(call).Action;
-  if (typeof action !== "string") return Response.json({ MessageId: makeUuid(call) });
-  return toXml(`<${action}Response><${action}Result>${result}</${action}Result></${action}Response>`);
+  if (typeof action !== "string") return Response.json({ Successful, Failed });
+  const list = (tag: string, entries: readonly Row[]) =>
+    entries.map((one) => toXmlFields({ [tag]: toXmlFields(one) })).join("");
+  return wrapAwsResult(
+    action,
+    action === "PublishBatch"
+      ? toXmlFields({ Successful: list("member", Successful), Failed: list("member", Failed) })
+      : list("SendMessageBatchResultEntry", Successful) + list("BatchResultErrorEntry", Failed),
+  );
+}
+
+/** SQS clients verify the digest of each message. */
+export function replyAsAws(call: ReceivedCall): Response {
+  const fields = readFields(call);
+  const accept = ({ MessageBody }: Row, index = 0) => ({
+    MessageId: makeUuid(call, index),
+    ...(MessageBody !== undefined && { MD5OfMessageBody: md5(String(MessageBody)) }),
+  });
+  const entries = listAwsEntries(call)?.map((entry, index) => ({ Id: entry.Id, ...accept(entry, index) }));
+  if (entries) return replyToAwsBatch(call, entries, []);
+  if (typeof fields.Action === "string") return wrapAwsResult(fields.Action, toXmlFields(accept(fields)));
+  const QueueUrl = fields.QueueName && `https://${new URL(call.url).host}/000000000000/${fields.QueueName}`;
+  return Response.json({ ...accept(fields), QueueUrl });
+}
+
+export function refuseAwsEntries(call: ReceivedCall): Response | undefined {
+  const failed = listAwsEntries(call)?.map(({ Id }) => ({ Id, Code: "InternalError", SenderFault: false }));
+  return failed && replyToAwsBatch(call, [], failed);
 }
 
 export function refuseAsAws(call: ReceivedCall, status: number): Response {
@@ -40,24 +85,8 @@ export function refuseAsAws(call: ReceivedCall, status: number): Response {
   return toXml(readAwsAction(call) ? `<ErrorResponse>${error}</ErrorResponse>` : error, status);
 }
 
-/** SQS clients verify the digest of each message. */
-export function replyAsSqs(call: ReceivedCall): Response {
-  const fields = readFields(call);
-  const describe = ({ Id, MessageBody }: Row, index = 0) => ({
-    Id,
-    MessageId: makeUuid(call, index),
-    MD5OfMessageBody: md5(String(MessageBody)),
-  });
-  const { MessageId, MD5OfMessageBody } = describe(fields);
-  if (fields.Action)
-    return replyAsAws(
-      call,
-      `<MessageId>${MessageId}</MessageId><MD5OfMessageBody>${MD5OfMessageBody}</MD5OfMessageBody>`,
-    );
-  if (fields.Entries) return Response.json({ Successful: listItems(fields.Entries).map(describe), Failed: [] });
-  const QueueUrl = fields.QueueName && `https://${new URL(call.url).host}/000000000000/${fields.QueueName}`;
-  return Response.json({ MessageId, MD5OfMessageBody, QueueUrl });
-}
+export const rejectExistingObject = (): Response =>
+  toXml("<Error><Code>PreconditionFailed</Code><Message>The object already exists</Message></Error>", 412);
 
 export const replyAsS3 = ({ body }: ReceivedCall): Response =>
   new Response(null, { headers: { etag: `"${md5(body)}"` } });

@@ -135,7 +135,7 @@ export class StubRouter {
       mailbox.offersStartTls ||= !(place in stubs.services) && !this.options.usesNodemailer;
       return serveMail(mailbox, this.tls.certificate, this.options.usesNodemailer);
     }
-    const http = createServer(toRequestListener((request) => stubs.answer(place, request), fail));
+    const http = createServer(toRequestListener((request, isOpen) => stubs.answer(place, request, isOpen), fail));
     return (socket) => http.emit("connection", socket);
   }
 

@@ -6,7 +6,7 @@ import type { LoadedScenario } from "../scenario/load.ts";
 import { RESPONSE_TIMEOUT_MS, type Testbed } from "../scenario/testbed.ts";
 import type { ScenarioTrial } from "../scenario/trial.ts";
 import { formatRoute, isMail, isReadOnly, nameCall, readContent } from "./calls.ts";
-import { ANY_MAIL_HOST, answerWithSuccess, isIncidental, refuse } from "./default-stub.ts";
+import { ANY_MAIL_HOST, answerWithSuccess, isIncidental, refuse, refuseEntries } from "./default-stub.ts";
 import {
   acceptsKeys,
   findIdempotencyKey,
@@ -28,6 +28,9 @@ interface IdempotentCall {
   response: Promise<Response>;
 }
 
+/** Tells whether the caller still has its connection open. */
+export type IsOpen = () => boolean;
+
 /** The callbacks and settings through which the stub SMTP server hands received emails to the running test. */
 export interface Mailbox {
   /** Whether the stub advertises STARTTLS. If it does, many clients upgrade automatically, and those that distrust the run's certificate then send no mail. */
@@ -35,11 +38,14 @@ export interface Mailbox {
   /** Returns true if the stub should reject the incoming email, as an injected fault. */
   shouldInjectFailure(): boolean;
   /** Receives an email. A promise delays the reply, and can replace it with a fault. */
-  add(mail: ReceivedCall): unknown;
+  add(mail: ReceivedCall, isOpen?: IsOpen): unknown;
 }
 
-/** `error` and `rate limit`: the provider refuses the call for now. `lost reply`: it carries the call out, but the connection breaks. */
-export type ProviderFault = "error" | "rate limit" | "lost reply";
+/**
+ * With a `lost reply`, the provider carries the call out, but the connection breaks. The other faults refuse the call for now: with 503,
+ * with 429, with a success that lists a batch's entries as failed, or with 409 while an earlier call with its key is running.
+ */
+export type ProviderFault = "lost reply" | "error" | "rate limit" | "failed entries" | "key in use";
 
 /** A call or an email that changes something outside. */
 export interface OutsideEffect {
@@ -78,6 +84,10 @@ export class Stubs {
   isRecordingTests = false;
   /** If set, receives each effect before its reply. The listener then keeps track of keys, which lets it do so across restored snapshots, and may reject the call. */
   onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | Response | undefined>) | undefined;
+  /** If set, each call gets its reply only when this has resolved. An effect has been carried out by then. */
+  holdReply: ((call: ReceivedCall, isOpen: IsOpen) => Promise<void>) | undefined;
+  /** A sentence for each call whose provider rejects the form of its idempotency key. */
+  readonly invalidKeys: string[] = [];
   /** The entries of the scenario's `ignore` that have matched a host or a route. */
   readonly usedIgnoreEntries = new Set<string>();
   private readonly ignored: readonly string[];
@@ -112,7 +122,7 @@ export class Stubs {
   }
 
   /** Answers a request that the service sent to the stubbed external `host`, and records the call. */
-  async answer(host: string, request: Request): Promise<Response> {
+  async answer(host: string, request: Request, isOpen: IsOpen = () => true): Promise<Response> {
     if (this.shouldInjectFailure(host)) return serviceUnavailable();
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
@@ -123,15 +133,23 @@ export class Stubs {
         ? await answer(request, { callBack: (...callback) => void callbacks.push(callback) })
         : answerWithSuccess(call);
     const key = this.findKey(call, new URL(url).hostname, stub);
+    if (key?.defect) {
+      this.invalidKeys.push(`${formatRoute(call)} gets status 400, because ${key.defect}.`);
+      return Response.json({ error: { message: key.defect }, message: key.defect }, { status: 400 });
+    }
     if (this.onEffect && this.isEffect(call)) {
       const fault = await this.onEffect(this.toEffect(call, key));
       if (fault === "error" || fault === "rate limit") return refuse(call, fault === "error" ? 503 : 429);
+      if (fault === "failed entries") return refuseEntries(call)!;
+      if (fault === "key in use") return key!.rejectConcurrent!();
+      await this.holdReply?.(call, isOpen);
       if (fault instanceof Response) return fault;
       const response = await execute();
       if (fault) throw new Error("The reply is lost.");
       return response;
     }
     this.received.push(call);
+    if (this.holdReply) await this.holdReply(call, isOpen);
     const response = await (key ? this.executeOnce(call, key, execute) : execute());
     for (const callback of callbacks) await this.planCallback(callback);
     return response;
@@ -223,11 +241,14 @@ export class Stubs {
     return {
       offersStartTls: stub.answer === "smtp-starttls",
       shouldInjectFailure: () => this.shouldInjectFailure(host),
-      add: (mail) => {
+      add: (mail, isOpen = () => true) => {
         this.mailHosts.set(mail, host in this.services ? hostname : "mail");
         this.received.push(mail);
         const key = this.findKey(mail, hostname, stub);
-        if (this.onEffect && this.isEffect(mail)) return this.onEffect(this.toEffect(mail, key));
+        if (this.onEffect && this.isEffect(mail))
+          return this.onEffect(this.toEffect(mail, key)).then(
+            async (fault) => fault ?? (await this.holdReply?.(mail, isOpen)),
+          );
         if (key) void this.executeOnce(mail, key, async () => new Response());
         return undefined;
       },

@@ -1,4 +1,5 @@
 // Chooses the options of the jobs that `--bullmq` adds.
+import { z } from "zod";
 import type { Assumption } from "../../verdict/property.ts";
 import { assumeRetries } from "../assumptions.ts";
 import type { AppPlan } from "../plan.ts";
@@ -28,10 +29,28 @@ export function listAssumedRetries(plan: AppPlan, runner: Runner): Assumption[] 
   return retries ? [assumeRetries(retries)] : [];
 }
 
+const retriesSchema = z.object({
+  attempts: z.number().default(1),
+  backoff: z
+    .union([
+      z.number().transform((delay) => ({ type: "fixed", delay })),
+      z.object({ type: z.enum(["fixed", "exponential"]), delay: z.number() }),
+    ])
+    .default({ type: "fixed", delay: 0 }),
+});
+
+/** How long the pauses between the attempts of a stepped `--bullmq` job last in all. Undefined if its options do not tell. */
+export function findRetrySpanMs(plan: AppPlan): number | undefined {
+  const retries = retriesSchema.safeParse(chooseJobOptions(plan, "stepped")).data;
+  if (!retries) return undefined;
+  const pauses = Math.max(0, retries.attempts - 1);
+  return retries.backoff.delay * (retries.backoff.type === "fixed" ? pauses : 2 ** pauses - 1);
+}
+
 /** The fix for a follow-up job that was added twice. Undefined unless one of these keys lists the waiting jobs of Bull or BullMQ. */
 export const adviseOnFollowUp = (keys: readonly string[]): string | undefined =>
   keys.some((key) => /:wait\b/.test(key) && hasRole("owns", key.replace(/^Redis /, "")))
-    ? "Add the follow-up job with a `jobId` that names its work. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."
+    ? "Add the follow-up job with a `jobId` that names its work, such as `ship-42`: BullMQ rejects integers, and most ids with a colon. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."
     : undefined;
 
 /** Explains a job without an effect: many workers dispatch on a job's name, and ignore names that they do not know. */

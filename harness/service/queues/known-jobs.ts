@@ -5,9 +5,9 @@ import { readChangedKeys } from "../data/changed-keys.ts";
 import type { Databases } from "../data/data.ts";
 import { readBullJobs } from "./bull-jobs.ts";
 import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
-import { readGraphileJobs, readPgBossJobs } from "./postgres-jobs.ts";
+import { readBullmqRows, readGraphileJobs, readPgBossJobs } from "./postgres-jobs.ts";
 
-const READERS: readonly JobReader[] = [readBullJobs, readPgBossJobs, readGraphileJobs];
+const READERS: readonly JobReader[] = [readBullJobs, readBullmqRows, readPgBossJobs, readGraphileJobs];
 
 /** A follow-up job with at most this delay is tested as a part of its origin. Later ones are not tested. */
 const MAX_AWAITED_DELAY_MS = 3_000;

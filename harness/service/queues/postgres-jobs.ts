@@ -1,6 +1,8 @@
-// Reads the jobs of pg-boss and graphile-worker. Their tables are recognized by their columns, because users can rename the schemas.
+// Reads the jobs of pg-boss, graphile-worker and BullMQ's PostgreSQL backend.
+// Their tables are recognized by their columns, because users can rename the schemas.
 import pg from "pg";
 import { z } from "zod";
+import type { Databases } from "../data/data.ts";
 import type { Row } from "../data/outcome.ts";
 import { type JobReader, type KnownJob, POSTPONED_BY_MS, type QueueData } from "./known-job.ts";
 
@@ -12,16 +14,30 @@ const listRows = ({ tables }: QueueData, names: RegExp): { table: string; row: R
     source === "rows" && names.test(table) ? rows.map((row) => ({ table, row })) : [],
   );
 
+/** Runs a statement in the database that has this table. @param toSql gets the table's quoted schema and name */
+async function execute(
+  data: Databases,
+  table: string,
+  toSql: (schema: string, name: string) => string,
+  values: string[],
+): Promise<void> {
+  const [schema = "", name = ""] = table.split(".").slice(-2);
+  await data.inEachDatabase(async (database) => {
+    if (table === `${database.prefix}${schema}.${name}`)
+      await database.execute(toSql(pg.escapeIdentifier(schema), pg.escapeIdentifier(name)), values);
+  });
+}
+
 const postponeRow =
   (table: string, [column, addedAt]: readonly string[], id: string): KnownJob["postpone"] =>
-  async (data) => {
-    const name = table.split(".").slice(-2);
-    const update = `update ${name.map(pg.escapeIdentifier).join(".")} set ${column} = greatest(${column}, ${addedAt} + $2::interval) where id = $1`;
-    await data.inEachDatabase(async (database) => {
-      if (table === database.prefix + name.join("."))
-        await database.execute(update, [id, `${POSTPONED_BY_MS / 1_000} s`]);
-    });
-  };
+  (data) =>
+    execute(
+      data,
+      table,
+      (schema, name) =>
+        `update ${schema}.${name} set ${column} = greatest(${column}, ${addedAt} + $2::interval) where id = $1`,
+      [id, `${POSTPONED_BY_MS / 1_000} s`],
+    );
 
 const PG_BOSS_STATES = {
   created: "ready",
@@ -46,6 +62,9 @@ const pgBossJobSchema = z.object({
   /** An interval such as `00:15:00`, which pg-boss 11 replaced with `expire_seconds`. */
   expirein: z.string().optional(),
   expireseconds: z.number().optional(),
+  /** Since pg-boss 12.12, a job may also have a heartbeat. */
+  heartbeatseconds: z.number().nullish(),
+  heartbeaton: timeSchema.nullish(),
   output: z.unknown(),
 });
 
@@ -58,7 +77,7 @@ function parseIntervalMs(interval = ""): number {
 /** Whether a row is one of the jobs with which pg-boss schedules its own maintenance, or reports a job's end. */
 export const isHousekeepingRow = ({ name }: Row): boolean => /^__(pgboss|state)__/.test(String(name));
 
-/** pg-boss takes back a job that has been active for `expireIn`. That uses one of its retries, of which pg-boss 9 gives none by default. */
+/** pg-boss takes back a job that has been active for `expireIn`, or whose heartbeat has stopped. That uses one of its retries, of which pg-boss 9 gives none by default. */
 export const readPgBossJobs: JobReader = (data) =>
   listRows(data, /\.job$/).flatMap(({ table, row }): KnownJob | [] => {
     const columns = Object.entries(row).map(([column, value]) => [column.replaceAll("_", ""), value]);
@@ -72,6 +91,8 @@ export const readPgBossJobs: JobReader = (data) =>
     const reason =
       message ?? value?.message ?? value ?? (job.state === "expired" ? "the job expired" : "unknown error");
     const expiresInMs = expireseconds === undefined ? parseIntervalMs(expirein) : expireseconds * 1_000;
+    const silentAtMs =
+      job.heartbeatseconds && job.heartbeaton ? job.heartbeaton + job.heartbeatseconds * 1_000 : Infinity;
     return {
       ...{ queue: name, id, name, addedAtMs: job.createdon, dueAtMs: startafter },
       state: state === "ready" && startafter > Math.max(data.timeMs, job.createdon) ? "delayed" : state,
@@ -79,13 +100,69 @@ export const readPgBossJobs: JobReader = (data) =>
       isRedeliverable: job.retrycount + Number(job.state === "retry") < job.retrylimit,
       ...(state === "running" && {
         claim: `${id} ${startedon}`,
-        returnsAfterMs: Math.max(0, startedon! + expiresInMs - data.timeMs),
+        returnsAfterMs: Math.max(0, Math.min(startedon! + expiresInMs, silentAtMs) - data.timeMs),
       }),
       postpone: postponeRow(
         table,
         "start_after" in row ? ["start_after", "created_on"] : ["startafter", "createdon"],
         id,
       ),
+    };
+  });
+
+const BULLMQ_STATES = {
+  waiting: "ready",
+  delayed: "delayed",
+  "waiting-children": "blocked",
+  active: "running",
+  completed: "completed",
+  failed: "failed",
+} as const;
+
+const bullmqJobSchema = z.object({
+  queue: z.string(),
+  id: z.string(),
+  name: z.string(),
+  state: z.enum(Object.keys(BULLMQ_STATES) as (keyof typeof BULLMQ_STATES)[]),
+  failed_reason: z.string().nullable(),
+  added_at_ms: z.coerce.number(),
+  process_at_ms: z.coerce.number(),
+  lock_token: z.string().nullable(),
+  locked_until_ms: z.coerce.number(),
+});
+
+/** As in Redis, one check for stalled jobs marks each active job, and a later one takes back the marked jobs whose locks have expired. */
+export const readBullmqRows: JobReader = (data) =>
+  listRows(data, /\.job$/).flatMap(({ table, row }): KnownJob | [] => {
+    const job = bullmqJobSchema.safeParse(row).data;
+    if (!job) return [];
+    const { queue, id, name, added_at_ms: addedAtMs } = job;
+    const state = BULLMQ_STATES[job.state];
+    // A scheduler always has past jobs, and its next one.
+    if (row.scheduler_id && state !== "ready" && state !== "running") return [];
+    const update = (databases: Databases, change: string) =>
+      execute(databases, table, (schema) => `update ${schema}.job set ${change} where queue = $1 and id = $2`, [
+        queue,
+        id,
+      ]);
+    return {
+      ...{ queue, id, name, state, addedAtMs, error: job.failed_reason ?? undefined, isRedeliverable: true },
+      dueAtMs: state === "delayed" ? job.process_at_ms : addedAtMs,
+      ...(state === "running" && {
+        claim: job.lock_token ?? undefined,
+        returnsAfterMs: Math.max(0, job.locked_until_ms - data.timeMs),
+      }),
+      postpone: (databases) =>
+        update(databases, `process_at_ms = greatest(process_at_ms, added_at_ms + ${POSTPONED_BY_MS})`),
+      async markStalled(databases) {
+        await update(databases, "stalled_marked = true");
+        await execute(
+          databases,
+          table,
+          (schema) => `delete from ${schema}.meta where queue = $1 and field = 'stalled-check'`,
+          [queue],
+        );
+      },
     };
   });
 

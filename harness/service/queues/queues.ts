@@ -111,6 +111,7 @@ export const QUEUES: readonly KnownQueue[] = [
     owns: /(^|:)dramatiq(:|$)/,
     deliversAgain: /(^|:)dramatiq:/,
   },
+  { name: "BullMQ on PostgreSQL", owns: /^bullmq\./, deliversAgain: /^bullmq\./ },
   { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./ },
   { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
 ];

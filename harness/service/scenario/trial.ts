@@ -35,6 +35,8 @@ const TRIAL_MODES = {
   "jobs-in-one-worker": "jobs-in-one-worker",
   /** Two jobs are added before either does anything, and then run sequentially. */
   "queued-together": "queued-together",
+  /** The same, but a delayed follow-up job runs only after both jobs. */
+  "before-follow-ups": "before-follow-ups",
   /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
   serial: "serial",
   /** The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results for runs with faults. */
@@ -109,7 +111,10 @@ export const testsClientRetry = ({ mode }: ScenarioTrial): boolean => mode === "
 export const isRedelivered = ({ mode }: Pick<ScenarioTrial, "mode">): boolean => mode.startsWith("redelivered");
 
 export const overlapsJobs = ({ mode }: Pick<ScenarioTrial, "mode">): boolean =>
-  mode === "overlapping-jobs" || mode === "jobs-in-one-worker" || mode === "queued-together";
+  mode === "overlapping-jobs" ||
+  mode === "jobs-in-one-worker" ||
+  mode === "queued-together" ||
+  mode === "before-follow-ups";
 
 /** The report's name for the job that an action enqueues. */
 export const formatJobLabel = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>

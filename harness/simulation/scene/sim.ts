@@ -78,7 +78,12 @@ export async function runSimulationFunction(
     service(host, handler) {
       if (!/^[\w.-]+(:\d+)?$/.test(host))
         throw mistake(`sim.service takes a host such as "pay.example", not "${host}".`);
-      const server = createServer(toRequestListener(handler, (error) => scene.threw(error))).listen(0);
+      const server = createServer(
+        toRequestListener(
+          (request) => handler(request),
+          (error) => scene.threw(error),
+        ),
+      ).listen(0);
       const accept = () => switchboard.ownPorts.get((server.address() as AddressInfo).port)!;
       switchboard.addStub(host, (client) => accept()(client));
     },

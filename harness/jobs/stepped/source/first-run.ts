@@ -134,6 +134,8 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
         "key reused",
         `One job sent the same idempotency key twice with different content, so ${reused} was rejected.`,
       );
+    if (stubs.invalidKeys[0])
+      throw new FailingJob(`The job fails without any fault. ${stubs.invalidKeys[0]} Change the key.`);
     const [failure, refusal] = [await findFailure(), explainRefusals(deployment, refusalsBefore)];
     if (!failure && refusal) throw new FailingJob(refusal);
     if (!failure) return;

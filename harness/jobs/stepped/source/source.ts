@@ -3,6 +3,7 @@
 import type { Redis } from "ioredis";
 import { UsageError } from "../../../core/errors.ts";
 import { importTypeScript } from "../../../core/load-module.ts";
+import { listListeningPorts } from "../../../core/open-files.ts";
 import type { ActionSource } from "../../../races/real/runner.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
@@ -230,7 +231,7 @@ export class JobSource implements ActionSource {
   explainError(deployment: Deployment, error: UsageError): UsageError {
     // Mention TLS only after a failure, because the job may not need the connection that uses it.
     if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
-    if (error.code === "PROGRAM_ENDED" && !deployment.hasPostgres) error.message += `\n${NO_POSTGRES}`;
+    if (error.code === "PROGRAM_ENDED") error.message += explainExit(deployment);
     if (error instanceof FailingJob || error.code === "OWN_SERVER") return error;
     // Timing decides whether a worker without Redis fails its start or its job, so both must give the same verdict.
     const refusal = explainRefusals(deployment) || (deployment.tlsClient && error.message);
@@ -283,6 +284,15 @@ interface WrittenData {
 export const describeMissingEffect = (plan: AppPlan): string =>
   `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
   `If it writes to PostgreSQL, add --postgres; for a file, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.`;
+
+/** Names what a worker that has exited may have lacked: a port that another worker has taken, or PostgreSQL. */
+function explainExit({ processes, hasPostgres }: Deployment): string {
+  const given = processes.members.map(({ port }) => port);
+  const fixed = listListeningPorts(processes.listPids()).find((port) => !given.includes(port));
+  if (fixed !== undefined)
+    return `\nAnother worker listens on port ${fixed}, which only one can do. If a variable sets that port, give each worker its own with --env 'NAME={http}'.`;
+  return hasPostgres ? "" : `\n${NO_POSTGRES}`;
+}
 
 const adviseOnRedisTls = (process: string): string =>
   `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`;

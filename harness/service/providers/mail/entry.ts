@@ -60,6 +60,8 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth
   };
 }
 
+const closedSessions = new WeakSet<object>();
+
 /** The SMTP stub accepts any credentials, and clients that do not authenticate. */
 const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMTPServerOptions => ({
   name: "localhost",
@@ -75,11 +77,14 @@ const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox):
   allowInsecureAuth: true,
   onAuth: (_login, _session, done) => done(null, { user: "anyone" }),
   onMailFrom: (_sender, _session, done) => done(shouldInjectFailure() ? toSmtpError(TRY_LATER_CODE) : null),
-  onData(stream, { envelope }, done) {
-    const recipients = envelope.rcptTo.map(({ address }) => address);
+  onClose: (session) => void closedSessions.add(session),
+  onData(stream, session, done) {
+    const recipients = session.envelope.rcptTo.map(({ address }) => address);
     stream
       .toArray()
-      .then(async (chunks) => add(await readMail(recipients, Buffer.concat(chunks))))
+      .then(async (chunks) =>
+        add(await readMail(recipients, Buffer.concat(chunks)), () => !closedSessions.has(session)),
+      )
       .then(
         (fault) =>
           done(typeof fault === "string" ? toSmtpError(fault === "lost reply" ? HANG_UP_CODE : TRY_LATER_CODE) : null),

@@ -3,7 +3,7 @@ import { judgeExtraCalls } from "../../../../harness/jobs/stepped/extra-calls.ts
 import { listUndeclared } from "../../../../harness/service/assumptions.ts";
 
 const OTHER = "POST backup.example/pay";
-const lost = { outcome: "lost", affected: ["the call"], ending: { state: "completed" } };
+const lost = { outcome: "lost", affected: ["the effect"], ending: { state: "completed" } };
 const safe = { outcome: "safe" };
 const REFUSED = { wasAccepted: false, wasGivenUp: true };
 const ACCEPTED = { wasAccepted: true, wasGivenUp: true };
@@ -14,7 +14,14 @@ test.each([
   ["a declared fallback after a refusal", lost, REFUSED, "fallback", "safe", ""],
   ["only an alert after a refusal", lost, REFUSED, "harmless", "lost", ""],
   ["another call of a failed job", { ...lost, ending: { state: "failed" } }, REFUSED, "", "lost", ""],
-  ["a fallback that skips a later call", { ...lost, affected: ["a", "b"] }, REFUSED, "fallback", "lost", ""],
+  [
+    "a fallback that skips a later call",
+    { ...lost, affected: ["the effect a", "the effect b"] },
+    REFUSED,
+    "fallback",
+    "lost",
+    "",
+  ],
   ["another call after a lost reply", safe, ACCEPTED, "", "repeated", ""],
   ["only an alert after a lost reply", safe, ACCEPTED, "harmless", "safe", ""],
   ["another call beside a retry", safe, RETRIED, "", "safe", "harmless"],

@@ -14,6 +14,10 @@ const boss11 = {
   ...{ id: "a", name: "mail", state: "active", retry_limit: 2, retry_count: 0, expire_seconds: 90, output: null },
   ...{ created_on: at(0), start_after: at(0), started_on: at(-10_000) },
 };
+const bullmq = {
+  ...{ queue: "mail", id: "1", name: "send", state: "active", failed_reason: null, lock_token: "t" },
+  ...{ added_at_ms: timeMs, process_at_ms: null, locked_until_ms: timeMs + 30_000 },
+};
 const graphile = {
   ...{ id: 1, task_id: 1, attempts: 0, max_attempts: 25, last_error: null },
   ...{ created_at: at(0), run_at: at(0), locked_at: null },
@@ -32,6 +36,8 @@ test.each([
   ],
   ["pgboss.job", { ...boss9, state: "expired" }, { state: "failed", error: "the job expired" }],
   ["renamed.job", boss11, { state: "running", returnsAfterMs: 80_000, isRedeliverable: true }],
+  ["pgboss.job", { ...boss11, heartbeat_seconds: 30, heartbeat_on: at(-10_000) }, { returnsAfterMs: 20_000 }],
+  ["bullmq.job", bullmq, { queue: "mail", state: "running", returnsAfterMs: 30_000 }],
   ["graphile_worker._private_jobs", graphile, { state: "ready", isRedeliverable: true }],
   ["graphile_worker._private_jobs", { ...graphile, max_attempts: 1 }, { isRedeliverable: false }],
   ["graphile_worker.jobs", { ...graphile, attempts: 1, locked_at: at(0) }, { returnsAfterMs: 14_400_000 }],

@@ -17,6 +17,9 @@ function openStubs(services = {}) {
 }
 
 const KEY = { "idempotency-key": "k" };
+const FORM = { "content-type": "application/x-www-form-urlencoded" };
+const SNS_BATCH =
+  "Action=PublishBatch&TopicArn=orders.fifo&PublishBatchRequestEntries.member.1.MessageDeduplicationId=k";
 const toSqs = (queue) => JSON.stringify({ QueueUrl: queue, MessageBody: "a", MessageDeduplicationId: "k" });
 
 test.each([
@@ -29,9 +32,23 @@ test.each([
   ["connect.squareup.com/v2/payments", {}, '{"idempotency_key":"k"}', 1, 200, []],
   ["api.stripe.com/v1/billing/meter_events", {}, '{"identifier":"k"}', 1, 400, []],
   ["api.stripe.com/v1/billing/meter_events", KEY, '{"identifier":"k"}', 1, 200, []],
-  ["api.brevo.com/v3/smtp/email", {}, '{"headers":{"idempotencyKey":"k"}}', 1, 400, []],
+  [
+    "api.brevo.com/v3/smtp/email",
+    {},
+    '{"headers":{"idempotencyKey":"3f2b8c1e-0000-4000-8000-000000000001"}}',
+    1,
+    400,
+    [],
+  ],
   ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders"), 2, 200, []],
   ["sqs.us-east-1.amazonaws.com/", {}, toSqs("orders.fifo"), 1, 200, []],
+  ["api-m.paypal.com/v2/invoicing/invoices/I1/payments", { "paypal-request-id": "k" }, "{}", 2, 201, []],
+  ["api-m.paypal.com/v1/customer/disputes", { "paypal-request-id": "k" }, "{}", 1, 201, ["api-m.paypal.com"]],
+  ["api-m.paypal.com/v1/payments/payouts", {}, '{"sender_batch_header":{"sender_batch_id":"k"}}', 1, 400, []],
+  ["connect.squareup.com/v2/payments", {}, `{"idempotency_key":"${"k".repeat(45)}"}`, 1, 200, []],
+  ["connect.squareup.com/v2/payments", {}, `{"idempotency_key":"${"k".repeat(46)}"}`, 0, 400, []],
+  ["api.brevo.com/v3/smtp/email", {}, '{"headers":{"idempotencyKey":"k"}}', 0, 400, []],
+  ["sns.us-east-1.amazonaws.com/", FORM, SNS_BATCH, 1, 200, []],
   ["mail.example/send", KEY, "{}", 1, 200, ["mail.example"]],
 ])("a repeat to %s with %j and %s counts as %i", async (url, headers, body, count, status, assumedHosts) => {
   const { stubs, send, listCalls } = openStubs();
@@ -66,6 +83,12 @@ test.each([
   const { stubs, send } = openStubs(services);
   await send(url, {}, body);
   expect(Object.values(stubs.listCalls())[0].acceptsKeys).toBe(expected);
+});
+
+test("S3 rejects a second PUT that may only create its object", async () => {
+  const { send } = openStubs();
+  const put = async () => (await send("files.s3.amazonaws.com/a", { "if-none-match": "*" }, "a", "PUT")).status;
+  expect([await put(), await put()]).toEqual([200, 412]);
 });
 
 test("the last PUT counts", async () => {
@@ -103,7 +126,7 @@ test.each([
   ["POST api.postmarkapp.com/email", /^Postmark has no idempotency key.*marker/, 0],
   ["POST api-m.paypal.com/v2/checkout/orders", /PayPal-Request-Id/, 0],
   ["POST api.openai.com/v1/embeddings", /marker/, 1],
-  ["POST search.example/_search", /^If search.example honours.*marker.*idempotencyKey/, 1],
+  ["POST search.example/_search", /^If search.example honours.*marker/, 1],
   ["mail", /marker.*Resend-Idempotency-Key/, 0],
 ])("the advice on %s comes from the table", (call, advice, readHints) => {
   expect(adviseOnRepeat(call)).toMatch(advice);

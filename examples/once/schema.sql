@@ -1,0 +1,1 @@
+CREATE TABLE once (name text PRIMARY KEY, done_at timestamptz NOT NULL DEFAULT now());
