@@ -1,4 +1,4 @@
-import { cpSync, renameSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { CRASH_STEPS, REDELIVERY, thisPackage, WORKER_TEST } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
@@ -11,6 +11,9 @@ export async function recordRedelivery({ work, find }: Recorder): Promise<void> 
     ...["app", "--seed", "7", "--only-faults", "redeliver"],
     ...["--start", "node jobs/add.js {id}", "--", "node", "jobs/job.js"],
   ]);
+  // Newer releases store the search in a subfolder of the run.
+  const search = join(work, REDELIVERY, "redeliver");
+  if (existsSync(search)) cpSync(search, join(work, REDELIVERY), { recursive: true });
 }
 
 /** Stores a crash at each step of a worker that loses its job between two commands. */

@@ -76,7 +76,7 @@ test("a simulated worker that exits with 0 before any job is not restarted, and 
 
 test("an exception in a worker's SIGTERM handler does not fail the run if Holdfast sent the signal", async () => {
   const code = `process.on("SIGTERM", () => { throw new Error("in shutdown"); }); ${serve()}`;
-  const run = await runProgram(code, ...requests, "--only-faults", "worker-terminate");
+  const run = await runProgram(code, ...requests, "--assume", "no-effects", "--only-faults", "worker-terminate");
   expect(run).toMatchObject({ exitCode: 0, violated: [] });
 });
 

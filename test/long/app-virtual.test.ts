@@ -144,7 +144,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
 
   test("applies --answer-within, --never and --role to a service started by npm start", async () => {
     const { app } = project();
-    const within = [...orders, "--answer-within", "2s"];
+    const within = [...orders, "--assume", "no-effects", "--answer-within", "2s"];
     expect((await app(...within, "--env", "TIMEOUT_MS=9000", "--", "npm", "start")).violated).toEqual([
       "answer within 2 s",
     ]);

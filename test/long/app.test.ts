@@ -59,7 +59,7 @@ test.concurrent("a client that stays on a hung Redis primary is reported as stuc
   expect,
 }) => {
   const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
-  const hung = [...options, "--only-faults", "redis-pause", "--recover-within", "15s"];
+  const hung = [...options, "--assume", "no-effects", "--only-faults", "redis-pause", "--recover-within", "15s"];
   const stays = await runApp([...hung, ...blamesProgram], service);
   expect(stays.classes, stays.why).toEqual(["stays on the hung primary"]);
   const follows = await runApp([...hung, "--env", "LISTENS=1"], service);

@@ -54,11 +54,11 @@ test.for([
   expect(result.trials.at(-1).isUncounted).toBeUndefined();
 });
 
-test("an outage counts no losses if the calls do not name their jobs", async ({ expect }) => {
+test("an outage is UNKNOWN if the calls do not name their jobs", async ({ expect }) => {
   const { result, stdout, text } = await runMailer("plain http", "--only-faults", "drop-idle");
-  expect([result.status, result.trials.at(-1).isUncounted], text).toEqual(["passed", true]);
+  expect([result.status, result.trials.at(-1).isUncounted], text).toEqual(["unknown", true]);
   expect(stdout).not.toMatch(/\bLost {2}/);
-  expect(text).toContain("Lost and repeated jobs were not counted");
+  expect(text).toContain("--assume no-effects");
 });
 
 test("a run on this machine's network says that its calls are real", async ({ expect }) => {
