@@ -13,7 +13,7 @@ import { findVolatileFields, toResponseFieldName } from "./noise.ts";
 
 /** One order in which to run the requests sequentially, and the responses they should get. Without `answers`, only stored data and external calls are compared. */
 export interface SequentialRequestOrder {
-  mode: Extract<Mode, "serial" | "serial-after-recovery" | "back-to-back" | "queued-together">;
+  mode: Extract<Mode, "serial" | "serial-after-recovery" | "back-to-back" | "queued-together" | "before-follow-ups">;
   actions: readonly string[];
   answers?: readonly Answer[];
 }
