@@ -7,7 +7,7 @@ import { SANDBOX_FILES, type SandboxSettings } from "../current.ts";
 import { describeAttempt, findAllowingOption, type Refusal } from "../refusal.ts";
 
 /** The originals, because a simulation or the user's tests may replace these functions later. */
-export const realFs = { ...fs };
+export const realFs: typeof fs = { ...fs };
 const STACK_FRAMES = 30;
 
 /** The `file:line` of each caller outside Node and the guard, the innermost first. */
