@@ -8,6 +8,7 @@ import type { Result, RunResult } from "../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
 import { suggestRunFolder } from "../results/stored-document.ts";
 import { commonOptions } from "./config/common-options.ts";
+import { followMovedRun } from "./moved-run.ts";
 
 /**
  * The folder of a stored run. The user can name the folder, or a file in it. The default is the latest run. The link `latest` is resolved at once, because
@@ -42,7 +43,7 @@ export function findRunFolder(
 function pathOfRun(named: string, { cwd, out }: { cwd: string; out: string }): string {
   const direct = resolve(cwd, named);
   const byName = resolve(cwd, out, named);
-  return !existsSync(direct) && existsSync(byName) ? byName : direct;
+  return !existsSync(direct) && existsSync(byName) ? byName : resolve(cwd, followMovedRun(named, cwd));
 }
 
 const isRun = (folder: string): boolean => existsSync(join(folder, PLAN_FILE)) || existsSync(join(folder, RESULT_FILE));

@@ -23,6 +23,8 @@ const comparedSideSchema = z.object({
   tool: holdfastVersionSchema,
   environment: environmentSchema,
   findings: z.array(findingSchema),
+  /** True for a lock run in virtual time. */
+  simulated: z.literal(true).optional(),
 });
 
 const differenceSchema = z.object({

@@ -25,6 +25,7 @@ import { readTextFile } from "../core/text-file.ts";
 import { tryOr } from "../core/try-or.ts";
 import { withRelativeModulePaths } from "./module-paths.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
+import { RUN_ID_PATTERN } from "./run-id.ts";
 import { suggestRunFolder } from "./stored-document.ts";
 
 const DEFAULT_RESULTS_FOLDER = "harness-results";
@@ -181,10 +182,8 @@ interface LatestLink {
   pointBack(): void;
 }
 
-const RUN_ID = /^[a-z]+-\d{8}T\d{6}Z-[\da-f]{6}$/;
-
 /** Whether this entry of a results folder is a run, or the link to one. */
-export const isRunEntry = (name: string): boolean => name === "latest" || RUN_ID.test(name);
+export const isRunEntry = (name: string): boolean => name === "latest" || RUN_ID_PATTERN.exec(name)?.[0] === name;
 
 /** Manages the `latest` symlink. Failures are ignored, because runs do not depend on the link. */
 function pointLatestTo(out: string, id: string): LatestLink {
@@ -205,7 +204,7 @@ function pointLatestTo(out: string, id: string): LatestLink {
       if (pointed) return;
       pointed = true;
       before = targetOf(link);
-      const isUsersOwn = tryOr(() => lstatSync(link), undefined) !== undefined && !RUN_ID.test(before ?? "");
+      const isUsersOwn = tryOr(() => lstatSync(link), undefined) !== undefined && !RUN_ID_PATTERN.test(before ?? "");
       if (!isUsersOwn) pointTo(id);
     },
     pointBack() {

@@ -188,6 +188,7 @@ function sideOf(result: RunResult, label: string): ComparedRunSummary {
     tool,
     environment,
     findings: findings.slice(0, maxFindings),
+    ...(result.kind === "lock" && result.simulated && { simulated: true }),
   };
 }
 

@@ -13,7 +13,14 @@ import { causeOfDefect } from "../defects/lock.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
-import { ACCEPTED, compareFailureCauses, compareFindings, isAcceptedInBoth, NOT_TESTED } from "./findings.ts";
+import {
+  ACCEPTED,
+  compareFailureCauses,
+  compareFindings,
+  findNewDefects,
+  isAcceptedInBoth,
+  NOT_TESTED,
+} from "./findings.ts";
 import { compareFaultTolerances } from "./searches.ts";
 import { locksToCompare } from "./series.ts";
 
@@ -71,13 +78,29 @@ function compareFailures<Result extends RunResult>(
   const hasVerdict = head.status === "passed" || head.status === "failed";
   const rows = [...new Map([...ofBase, ...ofHead])].map(([key, failure]) => ({ failure, row: judge(key, failure) }));
   // The symptoms of one defect share a row.
-  return rows.flatMap(({ failure: { defect }, row }) => {
+  const listed = rows.flatMap(({ failure: { defect }, row }) => {
     const [first, second] = rows.filter(
       (one) => defect && one.failure.defect === defect && one.row.change === row.change,
     );
     if (!second) return row;
-    return first!.row === row ? { ...row, what: defect!.title.replace(/ \([^()]*\)$/, "") } : [];
+    return first!.row === row ? { ...row, what: titleOf(defect!) } : [];
   });
+  // Two defects can have the same symptoms. Each new one gets a row, so that the count agrees with the report's list.
+  const appeared = rows.filter(({ row }) => row.change === "appeared");
+  const unlisted = appeared.some(({ failure }) => failure.defect)
+    ? findNewDefects(base, head).filter(({ number }) =>
+        appeared.every(({ failure }) => failure.defect?.number !== number),
+      )
+    : [];
+  return [
+    ...listed,
+    ...unlisted.map((defect) => ({
+      ...appeared[0]!.row,
+      group: defect.findings[0]!.subject,
+      what: titleOf(defect),
+      head: "violated",
+    })),
+  ];
 
   function judge(key: string, { group, what, shown, defect, isReachedBy }: Failure<Result>): CorrectnessChange {
     const row = { group, what, base: ofBase.get(key)?.shown ?? "none", head: shown, fails: false };
@@ -91,6 +114,8 @@ function compareFailures<Result extends RunResult>(
       : { ...row, change: "unknown", head: NOT_TESTED };
   }
 }
+
+const titleOf = ({ title }: Defect): string => title.replace(/ \([^()]*\)$/, "");
 
 /** Returns a function that finds the defect behind a finding's tag or an oracle, preferring one that fails the run. */
 function makeDefectFinder(result: RunResult): (subject: string, tag: string) => Defect | undefined {

@@ -7,6 +7,7 @@ import type { RunResult } from "../../harness/results/result-schema.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { coversFinding, describeFindingKey } from "../../harness/verdict/finding-key.ts";
+import type { Defect } from "../defects/defect.ts";
 import { listDefects } from "../defects/list.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { joinWithAnd } from "../format.ts";
@@ -24,12 +25,17 @@ export const isAcceptedInBoth = (found: IdentifiedFinding, ...runs: [RunResult, 
   runs.every(({ known = [] }) => matchesKnownFinding(known, found));
 
 /** The head run's defects that the base run's findings do not account for. */
-export function listNewDefects(base: RunResult, head: RunResult): CompareResult["defects"] {
+export function findNewDefects(base: RunResult, head: RunResult): Defect[] {
   const old = toKnownFindingEntries(readFindingsAndCoverage(base)?.found ?? []);
   const isSole = readFindingsAndCoverage(head)?.subjects.length === 1;
   const isOld = (found: IdentifiedFinding): boolean =>
     old.some((one) => (isSole || one.subject === found.subject) && coversFinding(one, found));
-  const news = listDefects(head).filter(({ findings }) => !findings.every(isOld));
+  return listDefects(head).filter(({ findings }) => !findings.every(isOld));
+}
+
+/** The new defects as a comparison stores them. */
+export function listNewDefects(base: RunResult, head: RunResult): CompareResult["defects"] {
+  const news = findNewDefects(base, head);
   return news.length === 0 ? undefined : news.slice(0, MAX_DEFECTS).map((defect) => newDefectSchema.parse(defect));
 }
 

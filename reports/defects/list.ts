@@ -41,6 +41,7 @@ export function sortOutDefects(result: Result): { failing: Defect[]; others: Def
   const failing = inOrder.filter(fails).map((defect, index) => ({
     ...explainNovelty(defect, defect.findings.filter(isNew), result),
     number: index + 1,
+    replay: defect.replay ?? formatPlanReplayCommand(result),
     accept: defect.findings.length > 0 ? formatAcceptCommand(result, defect, index + 1) : undefined,
   }));
   return { failing, others: all.filter((defect) => !fails(defect)) };
@@ -96,14 +97,23 @@ function explainNovelty(defect: Defect, news: readonly IdentifiedFinding[], { kn
   };
 }
 
-function formatAcceptCommand({ id, argv }: Result, { findings }: Defect, number: number): string | undefined {
-  if (argv[0] === "replay") return undefined;
+function formatAcceptCommand(result: Result, { findings }: Defect, number: number): string | undefined {
+  if (result.argv[0] === "replay") return undefined;
   // Many locks deliberately run the job while Redis is unavailable.
   const failsOpen = findings.every(
     ({ cause, faults }) => cause === GRANT_WITHOUT_KEY && faults?.includes("redis-unavailable"),
   );
+  return `npx harness accept ${quoteRunFolder(result)} --defect ${number}${failsOpen ? " --reason 'Fails open'" : ""}`;
+}
+
+/** A lock's defect that no search has shrunk is replayed with the whole plan: the same jobs under the same faults. */
+function formatPlanReplayCommand(result: Result): string | undefined {
+  if (result.kind !== "lock" || result.sweep || result.argv[0] !== "lock") return undefined;
+  return `npx harness replay ${quoteRunFolder(result)}${result.simulated ? " --virtual" : ""}`;
+}
+
+function quoteRunFolder({ id, argv }: Result): string {
   const out = argv.flatMap((word, at) => (argv[at - 1] === "--out" ? word : (/^--out=(.*)/.exec(word)?.[1] ?? [])))[0];
   const run = out === undefined ? id : `${out.replace(/\/$/, "")}/${id}`;
-  const quoted = quote([run]);
-  return `npx harness accept ${quoted} --defect ${number}${failsOpen ? " --reason 'Fails open'" : ""}`;
+  return quote([run]);
 }

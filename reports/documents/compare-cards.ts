@@ -52,6 +52,7 @@ function histogram(lock: ComparedLock, index: number): Markup {
       label,
       series,
       latency: lock[side].acquireOutsideFaults,
+      hidesMedian: true,
     })),
   );
 }

@@ -1,9 +1,10 @@
 // The table of a comparison, and the single screen that a passing comparison prints.
 import type { ComparedMetric, CompareResult, CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import type { ReportBlock, TableCell, TerminalSummary, TextTone } from "../document.ts";
-import { escapeAndTruncate, formatChange, formatNumber } from "../format.ts";
+import { escapeAndTruncate, formatChange } from "../format.ts";
 import {
   byLargestChangeFirst,
+  describeAdjustment,
   describeDetectableSlowdowns,
   FAILURE_CHANGE_LABELS,
   formatBaseOrHeadValue,
@@ -40,19 +41,30 @@ const MAIN_METRICS = [
 ];
 
 export function summariseComparison(result: CompareResult): TerminalSummary {
-  const { correctness, leftOut = [], differences } = result;
+  const { correctness, leftOut = [] } = result;
   const flags = thresholdFlags(result);
-  const forced = differences.filter(({ blocking }) => blocking).map(({ what }) => what);
   return {
     figures: comparisonChangeTable(result, MAX_ROWS),
     notes: [
       ...(correctness.length > MAX_ROWS ? [`The report lists all ${correctness.length} findings.`] : []),
       ...(flags.length > 0 ? [`Suggested thresholds: ${flags.join(" ")}`] : []),
-      ...(forced.length > 0 ? [`Compared with --force. The runs differ in: ${forced.join("; ")}.`] : []),
+      ...describeComparisonCaveats(result),
       ...describeDetectableSlowdowns(result),
       ...leftOut,
     ],
   };
+}
+
+/** What a reader must know before any figure: that the runs differ in their settings, or were simulated. */
+export function describeComparisonCaveats({ differences, base, head }: CompareResult): string[] {
+  const forced = differences
+    .filter(({ blocking }) => blocking)
+    .map((one) => escapeAndTruncate(`${one.what} (${one.base} → ${one.head})`, 90));
+  const simulated = base.simulated && head.simulated ? "All" : base.simulated ? "The base's" : "The head's";
+  return [
+    ...(forced.length > 0 ? [`Compared with --force. The runs differ in: ${forced.join("; ")}.`] : []),
+    ...(base.simulated || head.simulated ? [`${simulated} figures are simulated in virtual time.`] : []),
+  ];
 }
 
 /** Base, head, change and verdict for each failure and metric, the worst first. */
@@ -75,7 +87,7 @@ export function comparisonChangeTable(result: CompareResult, maxRows?: number): 
   const rows = entries.map((one) => ("metric" in one ? metricRow(one, names[metrics.indexOf(one)]) : failureRow(one)));
   const isAdjusted = metrics.some(({ judgedBy }) => judgedBy === "reference");
   const change = isAdjusted
-    ? "Change (adjusted)"
+    ? "Change"
     : metrics.some(({ gated }) => gated)
       ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${uncertaintyLabel(result)})`
       : "";
@@ -119,10 +131,10 @@ const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same"
 /** A larger change is not called "Same", even if its threshold allows it. */
 const SAME_WITHIN = 0.1;
 
-function describeVerdict({ looksWorse, verdict, effect, better, threshold }: ComparedMetric): string {
+function describeVerdict({ looksWorse, verdict, effect, better }: ComparedMetric): string {
   if (looksWorse) return "Looks worse";
   if (verdict !== "unchanged" || effect === null || Math.abs(effect) <= SAME_WITHIN) return METRIC_WORDS[verdict];
-  return effect > 0 === (better === "lower") ? `Within ${formatNumber(100 * threshold, 0)}%` : "Not worse";
+  return effect > 0 === (better === "lower") ? "Within threshold" : "Not worse";
 }
 
 function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
@@ -133,7 +145,9 @@ function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
   );
   if (!isTested) return [escapeAndTruncate(name, 80), ...values, "", "Not tested"];
   const plain = base && head !== null ? `${formatChange(head / base - 1)} ` : "";
-  const change = judgedBy === "reference" ? `${plain}(${formatChange(effect ?? 0)})` : formatChangeWithInterval(metric);
+  // If the machine's speed changed too, the raw change and the judged one differ, so the row shows both.
+  const isAdjusted = judgedBy === "reference" || describeAdjustment(metric) !== "";
+  const change = isAdjusted ? `${plain}(${formatChange(effect ?? 0)} adjusted)` : formatChangeWithInterval(metric);
   return [
     escapeAndTruncate(name, 80),
     ...values,

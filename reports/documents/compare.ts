@@ -25,7 +25,7 @@ import {
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import { listSweepSeries } from "../summary/sweep.ts";
 import { BASE_AND_HEAD_CHART_STYLES, lockComparisonCharts } from "./compare-cards.ts";
-import { comparisonChangeTable, summariseComparison } from "./compare-summary.ts";
+import { comparisonChangeTable, describeComparisonCaveats, summariseComparison } from "./compare-summary.ts";
 import { sweepChartSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the headline figures of base and head, the changes (worst first), and then the details. */
@@ -38,6 +38,7 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
       .join(" · "),
     setting: describeComparisonSetup(result),
     evidence: [
+      ...describeComparisonCaveats(result),
       ...lockComparisonCharts(result),
       ...comparisonChangeTable(result),
       ...describeDetectableSlowdowns(result),
@@ -114,15 +115,11 @@ function noise(result: CompareResult): ReportBlock[] {
   ];
 }
 
-const findingsOf = ({ label, findings }: ComparedRunSummary): ReportBlock[] =>
-  findings.length === 0
-    ? []
-    : [
-        {
-          details: `All findings of ${escapeAndTruncate(label, 80)} (${findings.length})`,
-          blocks: [{ defects: describeFindings(findings) }],
-        },
-      ];
+function findingsOf({ label, findings }: ComparedRunSummary): ReportBlock[] {
+  const defects = describeFindings(findings);
+  const details = `All findings of ${escapeAndTruncate(label, 80)} (${defects.length})`;
+  return defects.length === 0 ? [] : [{ details, blocks: [{ defects }] }];
+}
 
 function metrics(result: CompareResult): ReportBlock[] {
   const { metrics: all, rounds, simulated } = result;

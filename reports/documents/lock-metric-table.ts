@@ -87,7 +87,11 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
   const table = {
     head: [
       "",
-      ...locksAndMainBaseline(result).map((arm) => `${arm.role === "lock" ? "lock " : ""}${lockOrBaselineLabel(arm)}`),
+      ...locksAndMainBaseline(result).map((arm) => {
+        const label = lockOrBaselineLabel(arm);
+        // A user's module is often named lock.ts.
+        return arm.role !== "lock" ? label : label === "lock" ? "with lock" : `lock ${label}`;
+      }),
     ],
     align: `l${"r".repeat(columns.length)}`,
     rows,

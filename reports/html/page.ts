@@ -40,7 +40,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
   const { kind, about, setting, overview, evidence, sections } = document;
   const { status, replay, startedAt } = result;
   const verdict = verdictWordingOf(result);
-  const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence"))}`;
+  const shown = html`${evidence.map((block, index) => (typeof block === "object" && "table" in block ? renderTable("The evidence", block.table, true) : renderBlock(block, `evidence-${index}`, "The evidence")))}`;
   // The first defect's title is the page's headline.
   const [first, ...further] = document.defects ?? [];
   const defects = html`${first && renderDefectBody(first)}${further.length > 0 && html`<h2>Further defects</h2>`}${renderDefectCards(further, "defect")}`;
@@ -53,7 +53,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
     replay,
     defects: first && html`<div class="verdict-do" id="defect-1">${defects}${legend}</div>`,
     tables: firstTables(result, document),
-    picture: html`${overview && renderTable("Overview", overview)}${shown}${!first && legend}`,
+    picture: html`${overview && renderTable("Overview", overview, true)}${shown}${!first && legend}`,
     setting: `${setting} ${formatInstant(startedAt)}.`,
   });
   return renderPage({
@@ -69,10 +69,17 @@ function renderDocument(result: Result, document: ReportDocument): string {
       {
         id: "plan",
         title: "Machine",
-        content: html`${heading("plan", "Machine and command")}${renderRunMetadata(result)}`,
+        content: html`${heading("plan", "Machine and command")}${linkRunFiles(result, document)}${renderRunMetadata(result)}`,
       },
     ],
   });
+}
+
+/** Links to the files beside the report: the result, and each defect's replay file and regression test. */
+function linkRunFiles({ id }: Result, { defects = [] }: ReportDocument): Markup {
+  const ofDefects = defects.flatMap(({ replay, test }) => [replay?.split(`${id}/`)[1]?.match(/^[\w./~-]+/)?.[0], test]);
+  const files = [...new Set(["result.json", ...ofDefects])].filter((file) => file !== undefined);
+  return html`<p class="files small quiet">Files in this run's folder: ${files.map((file, index) => html`${index > 0 && ", "}<a href="./${file}">${file}</a>`)}</p>`;
 }
 
 /** Renders the top of the HTML report: the headline charts or metrics, the checked properties, and what is not guaranteed. */
@@ -118,7 +125,10 @@ function renderBlock(block: ReportBlock, id: string, title: string): Markup {
   );
 }
 
-function renderTable(title: string, { head, align, rows }: ReportTable): Markup {
+/** @param isStacked true if a phone shows each row as a list, in which each cell needs its column's heading */
+function renderTable(title: string, { head, align, rows }: ReportTable, isStacked = false): Markup {
+  const headOf = (index: number) =>
+    isStacked && cellText(head[index] ?? "") !== "" && html` data-head="${cellText(head[index]!)}"`;
   const classOf = (index: number) =>
     align[index] === "r" ? html` class="num"` : align[index] === "t" && html` class="text"`;
   const heads = head.map((cell, index) => {
@@ -130,7 +140,7 @@ function renderTable(title: string, { head, align, rows }: ReportTable): Markup 
     if (isHeadingRow(row, head))
       return html`<tr><td class="conditions" colspan="${head.length}">${renderCell(first)}</td></tr>`;
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;
-    return html`<tr><th scope="row">${renderCell(first)}${small}</th>${cells.map((cell, index) => html`<td${classOf(index + 1)}>${renderCell(cell)}</td>`)}</tr>`;
+    return html`<tr><th scope="row">${renderCell(first)}${small}</th>${cells.map((cell, index) => html`<td${classOf(index + 1)}${headOf(index + 1)}>${renderCell(cell)}</td>`)}</tr>`;
   });
   return scrollableRegion(
     title,
@@ -199,7 +209,7 @@ function renderPage(page: Page): string {
 <header class="top"><div class="wrap"><div class="mark">${mark}Holdfast <span>${page.kind}</span></div>
 <nav aria-label="Sections">${sections.map(({ id, title }) => html`<a href="#${id}">${title}</a>`)}</nav>
 <button type="button" id="theme" class="js-only" aria-label="Switch between dark and light">◐</button></div></header>
-<main class="wrap"><div id="verdict">${page.verdict}</div>
+<main class="wrap" data-run="${page.id}"><div id="verdict">${page.verdict}</div>
 ${sections.map(({ id, content }) => html`<section id="${id}" aria-labelledby="${id}-title">${content}</section>\n`)}</main>
 <footer><div class="wrap">Run ${page.id}, ${formatInstant(page.startedAt)}. Holdfast ${page.version}. This file is complete in itself: it loads nothing and sends nothing.</div></footer>`;
   const shown = renderHtmlFragment(html`${svgDefinitionsForPage(renderHtmlFragment(body))}\n${body}`);
@@ -323,9 +333,11 @@ function row(result: Result, index: number, openFailed: boolean): Markup {
  * only markup, because text from outside is escaped, including its quotes.
  */
 function within(page: string, prefix: string): Markup {
-  const main = /<main class="wrap">(.*)<\/main>/s.exec(page)?.[1] ?? "";
+  const main = /<main [^>]*>(.*)<\/main>/s.exec(page)?.[1] ?? "";
   return trustedHtml(
     main
+      // A bundle is not in the run's folder.
+      .replace(/<p class="files .*?<\/p>/, "")
       .replace(/ (id|name|aria-labelledby|aria-describedby|data-rows)="([^"]*)"/g, ` $1="${prefix}$2"`)
       .replace(/ href="#(?!shape-)([^"]*)"/g, ` href="#${prefix}$1"`)
       .replace(/<(\/?)h1>/g, (_, slash) => (slash === "/" ? "</h2>" : '<h2 class="headline">')),

@@ -262,7 +262,7 @@ figcaption small{display:block;font-weight:400;color:var(--ink-3);font-size:.812
 .timeline>svg{display:block;width:100%;overflow:hidden;touch-action:pan-y}
 .zoom{position:absolute;right:0;top:100%;z-index:1;margin:0;display:flex;gap:.25rem}
 .zoom button{min-width:1.9rem;padding:.1rem .45rem}
-.timeline .event-note{position:absolute;bottom:1.5rem;max-width:min(26rem,70%);margin:0;padding:.3rem .6rem;background:var(--ink);color:var(--bg);border-radius:6px;font-size:.8125rem;pointer-events:none;transform:translateX(.5rem);z-index:2}
+.timeline .event-note{position:absolute;top:100%;width:max-content;max-width:min(26rem,100%);margin:0;padding:.3rem .6rem;background:var(--ink);color:var(--bg);border-radius:6px;font-size:.8125rem;pointer-events:none;z-index:2}
 .timeline .event-note[hidden]{display:none}
 .lit{filter:drop-shadow(0 0 2px var(--accent)) drop-shadow(0 0 3px var(--accent))}
 li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
@@ -281,7 +281,9 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .grid-table tbody th{white-space:normal}
 .picture thead{display:none}
 .picture .scroll{width:auto}
-.picture td:last-child:not(:empty)::before{content:"limit "}
+.picture td[data-head]:not(:empty)::before{content:attr(data-head) ": ";color:var(--ink-3)}
+.picture tbody th{font-weight:650}
+.picture .num{white-space:normal}
 .about{float:none;display:block}
 .picture tr{display:block;padding:.5rem .7rem;border-bottom:1px solid var(--rule-2)}
 .picture tbody tr>*{display:block;border:0;padding:0;text-align:left}
@@ -356,13 +358,13 @@ pre{white-space:pre-wrap;overflow-wrap:anywhere;margin:.5rem 0}
 .f-redis{--f:var(--f-redis)}
 .f-worker{--f:var(--f-worker)}
 .f-clock{--f:var(--f-clock)}
-.window{opacity:.34}
+.window{opacity:.34;stroke:var(--f)}
 .band{stroke:var(--f);stroke-width:1}
 .window-label{fill:var(--f);font-size:11px;font-weight:600}
 .pattern-ground{fill:var(--f);opacity:.22}
 .pattern-ink{stroke:var(--f);stroke-width:1.4;fill:none}
 .pattern-dot{fill:var(--f)}
-.hold{fill:var(--c);opacity:.85}
+.hold{fill:var(--c);stroke:var(--c);opacity:.85}
 .hold.open{opacity:.4}
 .on-hold,.on-past{font-size:11px;font-weight:600;fill:var(--surface)}
 .on-past{fill:var(--ink-2)}
@@ -374,7 +376,7 @@ pre{white-space:pre-wrap;overflow-wrap:anywhere;margin:.5rem 0}
 .call.again{stroke:var(--failed);stroke-width:2.5;stroke-linecap:butt;opacity:1}
 .hold-past{fill:none;stroke:var(--c);stroke-width:1.5;stroke-dasharray:4 3}
 .lane{stroke:var(--rule);stroke-width:1}
-.overlap{fill:var(--failed);opacity:.13}
+.overlap{fill:var(--failed);fill-opacity:.13;stroke:var(--failed);stroke-opacity:.4}
 .overlap-label{fill:var(--failed);font-size:12px;font-weight:700}
 .effect{fill:var(--ink);stroke:var(--surface);stroke-width:1.5}
 .event{stroke:var(--ink);stroke-width:1.5;fill:var(--surface)}
@@ -413,6 +415,12 @@ a.chip:hover{text-decoration:underline}
 .change{font-size:.8125rem;white-space:nowrap}
 .change del{color:var(--ink-3);text-decoration:none}
 .change ins{text-decoration:none;font-weight:650}
+@media (max-width:40rem){
+.steps>svg{display:none}
+.steps ol{padding:0}
+.steps li{height:auto;padding-bottom:5px}
+.change{white-space:normal}
+}
 .region-line{stroke:var(--c);stroke-width:2;opacity:.55}
 .message{fill:none;stroke:var(--ink-2);stroke-width:1.4}
 .message.open{stroke-dasharray:4 3}

@@ -180,7 +180,7 @@ export function describePreventedDuplicates(result: LockResult): string[] {
     const lock = result.arms.find(({ name }) => name === arm);
     if (lock === undefined || control === undefined) continue;
     sentences.push(
-      `The lock ${escapeAndTruncate(arm, 60)} ${changed(jobs)} (${formatNumber(control.jobs.duplicated)} → ${formatNumber(lock.jobs.duplicated)}).`,
+      `The lock${arm === "lock" ? "" : ` ${escapeAndTruncate(arm, 60)}`} ${changed(jobs)} (${formatNumber(control.jobs.duplicated)} → ${formatNumber(lock.jobs.duplicated)}).`,
     );
   }
   return sentences;

@@ -1,5 +1,6 @@
 import { describe, expect, it } from "vitest";
 import type { Result } from "../../harness/results/result-schema.ts";
+import { timeScale } from "../../reports/html/charts/timeline.ts";
 import { renderBundleHtml } from "../../reports/html/page.ts";
 import { exampleResults, hostileResults } from "../fixtures/results/all.ts";
 import { chromiumPath, withoutBrowser } from "../support/browser.ts";
@@ -84,7 +85,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("a timeline supports wheel zoom, drag to pan and hover details", async () => {
+  it("a timeline supports Ctrl+wheel zoom, drag to pan and hover details", async () => {
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const timeline = page.locator(".timeline:visible").first();
     const drawing = timeline.locator(":scope > svg");
@@ -97,7 +98,13 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     const shown = () => timeline.locator(".stretched").first().getAttribute("viewBox");
     const whole = await shown();
     await page.mouse.click(x, y);
+    const top = await page.evaluate("scrollY");
+    await page.mouse.wheel(0, -20);
+    await expect.poll(() => page.evaluate("scrollY")).toBeLessThan(top as number);
+    expect(await shown()).toBe(whole);
+    await page.keyboard.down("Control");
     await page.mouse.wheel(0, -300);
+    await page.keyboard.up("Control");
     await expect.poll(shown).not.toBe(whole);
     const zoomed = await shown();
     await page.mouse.down();
@@ -106,6 +113,87 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     expect(await shown()).not.toBe(zoomed);
     await timeline.getByRole("button", { name: "Show all" }).click();
     expect(await shown()).toBe(whole);
+    await close(page);
+  });
+
+  it("marks keep their times at three zoom levels", async () => {
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
+    const timeline = page.locator(".timeline:has(.stretched)").first();
+    /** The place of the first rate line's start, measured in widths of a fault's band from that band. */
+    const measure = () =>
+      timeline.evaluate((box) => {
+        const line = box.querySelector<SVGPathElement>(".stretched .line")!;
+        const band = box.querySelector<SVGRectElement>("rect.band")!;
+        const { x } = line.getPointAtLength(0).matrixTransform(line.getScreenCTM()!);
+        return (x - band.getScreenCTM()!.e - band.x.baseVal.value) / band.width.baseVal.value;
+      });
+    const whole = await measure();
+    for (let level = 1; level <= 3; level++) {
+      await timeline.getByRole("button", { name: "Zoom in" }).click();
+      expect(await measure()).toBeCloseTo(whole, 2);
+    }
+    await close(page);
+  });
+
+  it("a short overlap keeps its true length", () => {
+    const { length, share } = timeScale(5_000);
+    expect(Number.parseFloat(length(1_000, 1_000.087)) / (share(1_000.087) - share(1_000))).toBeCloseTo(1, 1);
+  });
+
+  it("a timeline has seconds on its axis, and a note that says when a fault began and then closes", async () => {
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
+    const timeline = page.locator(".timeline:has(.stretched)").first();
+    expect(await timeline.locator(".ticks .tick").allTextContents()).toContainEqual(expect.stringMatching(/^\d+ s$/));
+    await timeline.locator("[data-note]").first().hover();
+    expect(await timeline.locator(".event-note").textContent()).toMatch(/: round 1, [\d.]+ m?s to /);
+    await page.mouse.move(0, 0);
+    expect(await timeline.locator(".event-note").isVisible()).toBe(false);
+    await close(page);
+  });
+
+  it("a tap shows a chart's values", async () => {
+    const phone = { viewport: { width: 390, height: 800 }, hasTouch: true };
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result, phone);
+    const timeline = page.locator(".timeline:has(.stretched)").first();
+    await timeline.locator(":scope > svg").tap();
+    expect(await timeline.locator(".event-note").isVisible()).toBe(true);
+    const figure = page.locator("figure[data-rows]:has(svg[data-x])").first();
+    await figure.locator("svg[data-x]:visible").tap();
+    expect(await figure.locator(".readout").textContent()).toMatch(/\d/);
+    await close(page);
+  });
+
+  it.each(["lock-failed", "converge-failed", "compare-broken", "compare-regressed", "matrix"])(
+    "no text of the %s report is cut off at 390 px",
+    async (name) => {
+      const { page } = await open(name, exampleResults[name]?.() as Result, { viewport: { width: 390, height: 800 } });
+      const cutOff = await page.evaluate(() =>
+        [...document.querySelectorAll<HTMLElement>("main :not(svg, svg *, .sr)")]
+          .filter((one) => getComputedStyle(one).overflow === "hidden")
+          .filter((one) => one.scrollHeight > one.clientHeight + 1 || one.scrollWidth > one.clientWidth + 1)
+          .map((one) => one.textContent.slice(0, 80)),
+      );
+      expect(cutOff).toEqual([]);
+      expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(390);
+      await close(page);
+    },
+  );
+
+  it("a comparison's cells name their columns on a phone", async () => {
+    const result = exampleResults["compare-regressed"]?.() as Result;
+    const { page } = await open("compare", result, { viewport: { width: 390, height: 800 } });
+    const cells = page.locator(".picture > .scroll tbody tr").first().locator("td");
+    const heads = await cells.evaluateAll((all) => all.map((one) => getComputedStyle(one, "::before").content).join());
+    expect(heads).toMatch(/Base.*Head.*Change.*Verdict/);
+    await close(page);
+  });
+
+  it("a downloaded report's commands name the folder that it is in now", async () => {
+    const id = "lock-20260102T030405Z-3f9a1c";
+    const result = { ...exampleResults["lock-failed"]?.(), id, argv: ["lock", "--out", "/ci/my results"] } as Result;
+    const { page } = await open(`down loads/${id}/report`, result);
+    const commands = await page.locator(".command code").allTextContents();
+    expect(commands).toContainEqual(expect.stringMatching(new RegExp(`^npx harness replay '/.*/down loads/${id}'$`)));
     await close(page);
   });
 

@@ -1,7 +1,7 @@
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { afterAll, beforeAll } from "vitest";
@@ -54,6 +54,7 @@ export function useReportPages() {
     options: BrowserContextOptions = {},
   ): Promise<{ page: Page; troubles: string[] }> {
     const file = join(folder, `${name}.html`);
+    await mkdir(dirname(file), { recursive: true });
     await writeFile(file, text);
     const tab = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
     const page = await tab.newPage();

@@ -19,6 +19,7 @@ import { resolveOptionPath } from "../config/config-file.ts";
 import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { listReplayedLockTests } from "../lock/tests.ts";
+import { followMovedRun } from "../moved-run.ts";
 import { type CommandRequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
@@ -79,7 +80,7 @@ export async function prepareReplayRun(
   checkTestFileCreatable(emitTest);
   if (values.real && values.virtual)
     throw invalidOptionsError("--real and --virtual are mutually exclusive: use only one of them.");
-  const { kind, path } = findStored(named, cwd);
+  const { kind, path } = findStored(named && followMovedRun(named, cwd), cwd);
   if (values.real && kind !== "simulation" && !findDefectOfPlanFile(path)) {
     throw invalidOptionsError(
       `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. To replay a plan on real processes, omit --real.`,

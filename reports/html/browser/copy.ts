@@ -1,9 +1,21 @@
-// The button that copies a command.
+// The button that copies a command. A command that names this run's folder gets the path that the folder has now.
 import { setUpMatchingElements } from "./dom.ts";
 
+/** Replaces the run's path on the machine that made it with the folder of this page, if the page is still in the run's folder. */
+function relocate(command: string): string {
+  const id = document.querySelector("main")?.dataset.run;
+  const folder = /^(.*)\/report\.html$/.exec(decodeURIComponent(location.pathname))?.[1];
+  if (location.protocol !== "file:" || !id || !folder?.endsWith(`/${id}`)) return command;
+  return command.replace(/'[^']*'|\S+/g, (word) => {
+    const inner = word.split(id)[1]?.replace(/'$/, "");
+    return inner === undefined ? word : `'${`${folder}${inner}`.replaceAll("'", `'\\''`)}'`;
+  });
+}
+
 setUpMatchingElements("[data-copy]", (button) => {
+  const code = button.parentElement!.querySelector("code")!;
+  code.textContent = relocate(code.textContent);
   button.addEventListener("click", async () => {
-    const code = button.parentElement!.querySelector("code")!;
     try {
       await navigator.clipboard.writeText(code.textContent);
       button.textContent = "Copied";

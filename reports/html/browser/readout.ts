@@ -9,7 +9,7 @@ setUpMatchingElements("figure[data-rows]", (figure) => {
   for (const svg of queryAllElements<SVGSVGElement>("svg[data-x]", figure)) {
     const xs = svg.dataset.x!.split(" ").map(Number);
     const cursor = svg.querySelector<SVGElement>(".cursor");
-    svg.addEventListener("pointermove", ({ clientX }) => {
+    const read = ({ clientX }: PointerEvent): void => {
       const { left, width } = svg.getBoundingClientRect();
       const pointerX = ((clientX - left) * svg.viewBox.baseVal.width) / width;
       const x = xs.reduce((best, next) => (Math.abs(next - pointerX) < Math.abs(best - pointerX) ? next : best));
@@ -19,8 +19,12 @@ setUpMatchingElements("figure[data-rows]", (figure) => {
       if (!cursor) return;
       setAttributes(cursor, { x1: x, x2: x });
       cursor.style.visibility = "visible";
-    });
-    svg.addEventListener("pointerleave", () => {
+    };
+    svg.addEventListener("pointermove", read);
+    svg.addEventListener("pointerdown", read);
+    svg.addEventListener("pointerleave", ({ pointerType }) => {
+      // A finger leaves at the end of each tap.
+      if (pointerType === "touch") return;
       line.textContent = "";
       if (cursor) cursor.style.visibility = "hidden";
     });

@@ -30,7 +30,8 @@ setUpMatchingElements(".timeline", (box) => {
   const events = queryAllElements("[data-ms]", box.parentElement!);
   const ticks = svg.querySelector<SVGElement>(".ticks")!;
   const [top, bottom] = [Number(ticks.dataset.top), Number(ticks.dataset.bottom)];
-  const movable = queryAllElements(".moves *", svg).flatMap((shape) =>
+  // A stretched drawing is zoomed through its view box instead.
+  const movable = queryAllElements(".moves :not(.stretched)", svg).flatMap((shape) =>
     ["x", "x1", "x2", "width"].flatMap((name) => {
       const value = shape.getAttribute(name);
       return value?.endsWith("%") ? { shape, name, place: Number.parseFloat(value) } : [];
@@ -79,7 +80,7 @@ setUpMatchingElements(".timeline", (box) => {
 
   function drawTicks(): void {
     ticks.textContent = "";
-    const count = Math.max(2, widthPx() / 110);
+    const count = Math.max(2, widthPx() / (box.dataset.round ? 65 : 110));
     for (const [ms, text] of listAxisTicks(msAt(from), msAt(to), count, Number(box.dataset.round) || undefined)) {
       const x = toScreen(placeOf(ms));
       if (x < 0 || x > 100) continue;
@@ -95,8 +96,33 @@ setUpMatchingElements(".timeline", (box) => {
     const isVisible = x >= 0 && x <= 100;
     cursor.style.visibility = isVisible ? "visible" : "hidden";
     setAttributes(cursor, { x1: `${x}%`, x2: `${x}%` });
-    note.hidden = !isVisible;
-    note.style.left = `${clamp(x, 0, 72)}%`;
+    placeNote(isVisible ? x : undefined);
+  }
+
+  /** Shows the note below the drawing, at this percentage of its width and never beyond its edges. */
+  function placeNote(x: number | undefined): void {
+    note.hidden = x === undefined;
+    note.style.left = `${x}%`;
+    note.style.transform = `translateX(-${x}%)`;
+  }
+
+  function unchoose(): void {
+    chosen = 0;
+    highlightOnlyElements([], box.parentElement!);
+    drawCursor();
+  }
+
+  /** Describes the event or the fault that the pointer or a finger is on. */
+  function point(event: PointerEvent): void {
+    const target = event.target as Element;
+    const [mark, fault] = [target.closest<SVGElement>("[data-n]"), target.closest<SVGElement>("[data-note]")];
+    unchoose();
+    if (mark) choose(Number(mark.dataset.n));
+    else if (!fault) chooseNearest(placeAt(event));
+    else {
+      note.textContent = fault.dataset.note!;
+      placeNote(toScreen(placeAt(event)));
+    }
   }
 
   function zoom(factor: number, around = chosen ? placeOfEvent(events[chosen - 1]!) : (from + to) / 2): void {
@@ -141,14 +167,15 @@ setUpMatchingElements(".timeline", (box) => {
   svg.addEventListener(
     "wheel",
     (event) => {
-      // Let the mouse wheel scroll the page instead of zooming, unless the timeline has the focus or Ctrl is pressed.
-      if (!event.ctrlKey && !box.contains(document.activeElement)) return;
+      // The wheel scrolls the page. Browsers report a pinch on a touchpad as the wheel with Ctrl.
+      if (!event.ctrlKey) return;
       event.preventDefault();
       zoom(event.deltaY > 0 ? 1.25 : 0.8, placeAt(event));
     },
     { passive: false },
   );
   svg.addEventListener("pointerdown", (event) => {
+    point(event);
     draggedPlace = placeAt(event);
     svg.setPointerCapture(event.pointerId);
     box.focus({ preventScroll: true });
@@ -158,11 +185,13 @@ setUpMatchingElements(".timeline", (box) => {
       draggedPlace = undefined;
     });
   svg.addEventListener("pointermove", (event) => {
-    const mark = (event.target as Element).closest<SVGElement>("[data-n]");
-    if (draggedPlace !== undefined && to - from < 100) show(from + draggedPlace - placeAt(event), to - from);
-    else if (mark) choose(Number(mark.dataset.n));
-    else chooseNearest(placeAt(event));
+    if (draggedPlace === undefined) point(event);
+    else show(from + draggedPlace - placeAt(event), to - from);
   });
   for (const [index, item] of events.entries()) item.addEventListener("pointerenter", () => choose(index + 1));
+  // A finger leaves at the end of each tap, so its note stays until the next tap.
+  for (const part of [svg, ...events])
+    part.addEventListener("pointerleave", (event) => (event as PointerEvent).pointerType === "touch" || unchoose());
+  box.addEventListener("blur", unchoose);
   showAll();
 });

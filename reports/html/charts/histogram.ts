@@ -21,13 +21,15 @@ export interface HistogramSeries {
   latency: Latency;
   /** Extra legend text, shown after the p50. */
   more?: string;
+  /** True if a table beside the chart states the p50. */
+  hidesMedian?: boolean;
 }
 
 /** The width of a chart that stands beside two others. */
 export const CARD_WIDTH = 320;
 
 const BINS = 28;
-const HEIGHT = 150;
+const HEIGHT = 164;
 const TICKS_APART_PX = 52;
 
 /** Overlaid latency histograms on one logarithmic axis. Each is normalized, so their sample counts may differ. */
@@ -41,8 +43,8 @@ export function latencyHistogram(
     BINS,
   );
   if (!bins) return html``;
-  const described = series.map(
-    ({ label, latency, more }) => `${label}: p50 ${formatPercentile(latency, "p50Ms")}${more ? `, ${more}` : ""}`,
+  const described = series.map(({ label, latency, more, hidesMedian }) =>
+    hidesMedian ? label : `${label}: p50 ${formatPercentile(latency, "p50Ms")}${more ? `, ${more}` : ""}`,
   );
   return renderChartFigure({
     id,
@@ -69,7 +71,7 @@ function draw(
   series: readonly HistogramSeries[],
   { edgesMs, shares }: LatencyBins,
 ): Markup {
-  const plot: PlotArea = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
+  const plot: PlotArea = { left: 40, right: size.width - 16, top: 20, bottom: HEIGHT - 38 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
   const percent = countAxisScale(100 * Math.max(...shares.flat()), plot, 3);
@@ -86,6 +88,7 @@ function draw(
     return html`<line class="axis" x1="${lastX}" x2="${lastX}" y1="${plot.bottom}" y2="${plot.bottom + 4}"/><text class="tick" x="${lastX}" y="${plot.bottom + 18}" text-anchor="middle">${text}</text>`;
   });
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>`;
+  const titles = html`<text class="label" x="0" y="10">Share of calls</text><text class="label" x="${(plot.left + plot.right) / 2}" y="${HEIGHT - 4}" text-anchor="middle">Latency (log scale)</text>`;
   const middles = xs.slice(1).map((right, bin) => (xs[bin]! + right) / 2);
-  return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}`, middles);
+  return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}${titles}`, middles);
 }

@@ -75,7 +75,7 @@ export function drawRunTimeChart(
     ...arms
       .filter(({ arm }) => dotsOf(arm).length > 0)
       .map(({ label, series }) => ({
-        label: `granted by ${truncateChartLabel(label, 30)}`,
+        label: `granted by ${truncateChartLabel(label, 30)}, after this long (log scale)`,
         swatch: dot("granted", series),
       })),
     ...(["refused", "failed"] as const).filter(isDrawn).map((outcome) => ({ label: outcome, swatch: dot(outcome) })),
@@ -199,7 +199,9 @@ function drawBand(fault: FaultRecord, time: RunTime, y: number): Markup {
   if (injectedAtMs === null || !time.rounds.includes(round)) return html``;
   const { className, fill } = faultFillStyle(look);
   const [from, to] = [time.at(round, injectedAtMs), time.at(round, healedAtMs ?? injectedAtMs)];
-  return html`<rect class="${className} band" x="${time.place.at(from)}" y="${y}" width="${time.place.length(from, to)}" height="${bandHeight}" fill="${fill}"><title>${sanitizeName(fault.name)} on ${formatFaultTargets(sanitizeName(fault.target, 2000))}</title></rect>`;
+  const until = healedAtMs === null ? "" : ` to ${formatDuration(healedAtMs)}`;
+  const note = `${sanitizeName(fault.name)} on ${formatFaultTargets(sanitizeName(fault.target, 2000))}: round ${round}, ${formatDuration(injectedAtMs)}${until}`;
+  return html`<rect class="${className} band" x="${time.place.at(from)}" y="${y}" width="${time.place.length(from, to)}" height="${bandHeight}" fill="${fill}" data-note="${note}"/>`;
 }
 
 function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {

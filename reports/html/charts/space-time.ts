@@ -74,10 +74,13 @@ function stepItem(failure: ConvergeFailure, { step, index }: DisplayedScheduleSt
   const clock = clockLabel(step);
   const refused =
     step.refused !== undefined && html` <span class="quiet">refused: ${sanitizeName(step.refused)}</span>`;
-  const text = html`<span class="n">${number}</span> ${sanitizeName(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}${step.content !== undefined && html` <code class="quiet">${sanitizeName(step.content, 90)}</code>`}`;
-  if (index === failure.failedAt) return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}</li>`;
+  const text = html`<span class="n">${number}</span> ${sanitizeName(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}`;
+  // A message's raw content comes last, so that it does not push the changed values out of a row.
+  const content = step.content !== undefined && html`<br><code class="quiet">${sanitizeName(step.content, 90)}</code>`;
+  if (index === failure.failedAt)
+    return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}${content}</li>`;
   const changes = changesOfStep(failure, index).slice(0, maxChanges);
-  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${sanitizeName(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}</li>`;
+  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${sanitizeName(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}${content}</li>`;
 }
 
 function expectation(failure: ConvergeFailure, text: Markup | string): Markup {

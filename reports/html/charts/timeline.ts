@@ -56,7 +56,7 @@ export function duplicateTimeline({ executions, faults }: DuplicateExample, labe
   const y = (index: number): number => top + index * laneHeight + 36;
   const bars = executions.map(
     ({ startMs, endMs }, index) =>
-      html`<rect class="bar s1" x="${place.at(startMs)}" y="${y(index) - 8}" width="${place.length(startMs, endMs)}" height="16"/>`,
+      html`<rect class="hold s1" x="${place.at(startMs)}" y="${y(index) - 8}" width="${place.length(startMs, endMs)}" height="16"/>`,
   );
   const marks = executions.map(
     ({ worker, attempt, effectMs }, index) =>
@@ -85,12 +85,14 @@ export interface TimeScale {
 
 export function timeScale(endMs: number): TimeScale {
   const share = (ms: number) => 1.5 + (97 * Math.min(endMs, Math.max(0, ms))) / endMs;
-  const percent = (value: number) => `${Math.round(value * 100) / 100}%`;
+  // Four decimals are exact to a pixel at the highest zoom.
+  const percent = (value: number) => `${Number(value.toFixed(4))}%`;
   return {
     endMs,
     share,
     at: (ms) => percent(share(ms)),
-    length: (fromMs, toMs) => percent(Math.max(0.3, share(toMs) - share(fromMs))),
+    // A rectangle without a width is not drawn. A very short one is visible by its outline, which does not grow with the zoom.
+    length: (fromMs, toMs) => percent(Math.max(0.0001, share(toMs) - share(fromMs))),
   };
 }
 
@@ -153,7 +155,7 @@ function drawStop(
   place: TimeScale,
   y: (index: number) => number,
 ): Markup {
-  return html`${lanes.map((lane, index) => lane.worker === fault.worker && html`<rect class="f-worker" x="${place.at(fault.fromMs)}" y="${y(index) - 10}" width="${place.length(fault.fromMs, fault.toMs)}" height="20" fill="url(#p-worker-hatch)"/>${nameOf({ ...fault, ...inLane(fault) }, place, y(index) + 19, "f-worker window-label halo")}`)}`;
+  return html`${lanes.map((lane, index) => lane.worker === fault.worker && html`<rect class="f-worker band" x="${place.at(fault.fromMs)}" y="${y(index) - 10}" width="${place.length(fault.fromMs, fault.toMs)}" height="20" fill="url(#p-worker-hatch)"/>${nameOf({ ...fault, ...inLane(fault) }, place, y(index) + 19, "f-worker window-label halo")}`)}`;
 }
 
 const workerFaults: Readonly<Record<string, string>> = {

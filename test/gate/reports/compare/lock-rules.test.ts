@@ -124,7 +124,7 @@ test("a comparison marks halved peak throughput as 'Looks worse' if the lock lea
 
 test("a comparison shows each run's peak throughput with its percentage of the no-lock throughput, and computes the change from those", () => {
   const row = rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s");
-  expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−50.0%/), "Worse"]);
+  expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−37.5% \(−50.0% adjusted/), "Worse"]);
 });
 
 test.each([

@@ -44,7 +44,7 @@ const rowsOf = (result) => comparisonChangeTable(result)[0].table.rows;
 
 test("a tolerated rise is not called the same", () => {
   const row = rowsOf(judge(run(), run({}, { p99Ms: 0.42 }))).find(([name]) => name === "Best-case cost p99");
-  expect(row.at(-1).text).toBe("Within 150%");
+  expect(row.at(-1).text).toBe("Within threshold");
 });
 
 test("a regression stands above a finding that both runs accept", () => {

@@ -22,7 +22,7 @@ describe("the HTML report of a lock run", () => {
     const page = reported("html", failed()).replace(/<(style|script)>[\s\S]*?<\/\1>/g, "");
     expect(page).not.toMatch(/\sstyle=/);
     expect(page).not.toMatch(/\son[a-z]+=/);
-    expect(page).not.toMatch(/\s(src|href|srcset|data|action)="(?!#|data:,")/);
+    expect(page).not.toMatch(/\s(src|href|srcset|data|action)="(?!\.\/|#|data:,")/);
   });
 
   it("the HTML report escapes all untrusted text", () => {
