@@ -128,6 +128,8 @@ const convergeFailureSchema = z.object({
     .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
     .optional(),
   harm: harmedValueSchema.optional(),
+  /** The index of a step without which the run passes, and the first view that differs: `before` in that run, `after` in this one. */
+  contrast: z.object({ step: z.int(), view: viewChangeSchema.extend({ region: z.int() }).optional() }).optional(),
   /** A replica whose requests in the final sync were all refused, and the last refusal's reason. */
   lockedOut: z.object({ region: z.int(), reason: z.string() }).optional(),
   /** True if a browser answered from its HTTP cache, but the same steps also fail without the cache. */

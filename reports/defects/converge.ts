@@ -7,7 +7,7 @@ import { groupFailuresByCause } from "../../harness/results/converge-causes.ts";
 import type { ConvergeCrdt, ConvergeFailure, ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { matchesKnownFinding } from "../../harness/results/known.ts";
 import { identifyFailure } from "../../harness/results/tested.ts";
-import { formatNumber } from "../format.ts";
+import { formatNumber, joinWithAnd } from "../format.ts";
 import { drawSpaceTime } from "../html/charts/space-time.ts";
 import {
   type CrdtCounterexample,
@@ -15,11 +15,12 @@ import {
   describeFailingStep,
   describeFinalStateFailure,
   describeShrinking,
+  formatReplicaValue,
   oracleTitle,
   regionIdsOf,
   sortFailures,
 } from "../summary/converge.ts";
-import type { Defect } from "./defect.ts";
+import type { Defect, DefectStep } from "./defect.ts";
 import { describeReplicaSteps, makeTimeShortener } from "./replica-steps.ts";
 
 export function listConvergeDefects(result: ConvergeResult): Defect[] {
@@ -30,8 +31,10 @@ export function listConvergeDefects(result: ConvergeResult): Defect[] {
     const byAcceptance = groupBy(sortFailures(crdt), (failure) =>
       identify(failure).every((found) => matchesKnownFinding(result.known ?? [], found)),
     );
-    return [...byAcceptance.values()].flatMap(groupFailuresByCause).map(([failure, ...others]) => {
-      const defect = describeCounterexample({ crdt, failure });
+    const groups = [...byAcceptance.values()].flatMap(groupFailuresByCause);
+    return groups.map(([failure, ...others]) => {
+      const hasNamesake = groups.some(([other]) => other !== failure && nameFailure(other) === nameFailure(failure));
+      const defect = describeCounterexample({ crdt, failure }, hasNamesake);
       const harms = new Set(others.flatMap(({ oracle }) => (oracle === failure.oracle ? [] : oracleTitle(oracle))));
       return {
         ...defect,
@@ -50,18 +53,23 @@ const HEADLINES: Readonly<Record<string, string>> = {
 export const nameFailure = (failure: ConvergeFailure): string =>
   diagnose(failure)?.title ?? HEADLINES[failure.oracle] ?? capitalizeFirstWord(oracleTitle(failure.oracle));
 
-export function describeCounterexample({ crdt, failure }: CrdtCounterexample): Defect {
+/** What tells a failure from others with the same title: its field, or else the actions and faults that it needs. */
+const qualifyFailure = ({ about, fieldType, needs = [] }: ConvergeFailure): string =>
+  fieldType !== undefined ? ` in ${about}` : needs.length > 0 ? `, with ${joinWithAnd(needs)}` : "";
+
+export function describeCounterexample({ crdt, failure }: CrdtCounterexample, hasNamesake = false): Defect {
   const { oracle, index, seed, replay, sources } = failure;
   const regionIds = regionIdsOf(crdt, failure);
   const steps = describeReplicaSteps(failure, crdt.regionIds);
   const { cause, fix } = diagnose(failure, crdt.regionIds) ?? {};
   return {
-    title: `${nameFailure(failure)}${oracleTitle(oracle) === oracle ? "" : ` (${oracle})`}`,
+    title: `${nameFailure(failure)}${hasNamesake ? qualifyFailure(failure) : ""}${oracleTitle(oracle) === oracle ? "" : ` (${oracle})`}`,
     subject: crdt.name,
     place: sources?.[0]?.place ?? failure.place,
     sources,
     steps,
     notes: [describeOutcome(failure, crdt.regionIds), cause ?? []].flat().map(makeTimeShortener(failure)),
+    contrast: describeContrast(failure, steps, crdt.regionIds),
     fix,
     replay,
     findings: [],
@@ -73,6 +81,21 @@ export function describeCounterexample({ crdt, failure }: CrdtCounterexample): D
       ...(!failure.needs && { diagram: () => drawSpaceTime(failure, regionIds) }),
     }),
   };
+}
+
+function describeContrast(
+  failure: ConvergeFailure,
+  steps: readonly DefectStep[],
+  regionIds: readonly string[],
+): string | undefined {
+  const number = steps.findIndex(({ isDecisive }) => isDecisive) + 1;
+  const { view } = failure.contrast ?? {};
+  if (number === 0) return undefined;
+  if (!view) return `Without step ${number}.`;
+  const [where, shorten] = [view.place && ` for ${view.place}`, makeTimeShortener(failure)];
+  return shorten(
+    `Without step ${number}. ${regionIds[view.region]} then shows ${formatReplicaValue(view.before)}${where}. Here it shows ${formatReplicaValue(view.after)}.`,
+  );
 }
 
 const MAX_DIFFERENCES = 3;

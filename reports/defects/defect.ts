@@ -71,6 +71,8 @@ export interface DefectStep {
   isContext?: boolean | undefined;
   /** True if the step is a call that a provider accepted, so that a short list must keep it. */
   isEffect?: boolean | undefined;
+  /** True if the run passes without this step, so that a short list must keep it. */
+  isDecisive?: boolean | undefined;
 }
 
 export const formatDefectTitle = ({ number, subject, title }: Defect): string =>

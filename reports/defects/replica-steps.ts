@@ -18,8 +18,12 @@ export function describeReplicaSteps(failure: ConvergeFailure, regionIds: readon
     const isFailing = index === failure.failedAt;
     const note = describeEffect(failure, step, index);
     const isRoutine = MESSAGE_KINDS.has(step.kind) || (step.kind === "send" && !isOfApplication);
+    const isDecisive = index === failure.contrast?.step;
     const isContext =
-      isRoutine && !isFailing && (failure.harm ? !step.isOnTrace && !step.refused : !step.isEvidence && !note);
+      isRoutine &&
+      !isFailing &&
+      !isDecisive &&
+      (failure.harm ? !step.isOnTrace && !step.refused : !step.isEvidence && !note);
     // Once the harmed value is traced, the start-up and the rest of the final sync explain nothing.
     if (failure.harm && isContext && step.kind === "exchange" && (!note || step.region !== failure.harm.reader))
       return [];
@@ -36,6 +40,7 @@ export function describeReplicaSteps(failure: ConvergeFailure, regionIds: readon
       note: (at === texts.length - 1 && shortenTimes(note)) || undefined,
       place: STEP_PLACE.exec(step.text)?.[1],
       isContext,
+      isDecisive: (isDecisive && at === 0) || undefined,
     }));
   });
 }

@@ -93,7 +93,7 @@ function chooseSteps(steps: readonly DefectStep[]): DefectStep[] {
     .filter((step) => !omitted.has(step))
     .filter(
       (step, at, { length }) =>
-        step.isFault || step.note || step.isEffect || Math.min(at, length - 1 - at) < MAX_STEPS / 2,
+        step.isFault || step.note || step.isEffect || step.isDecisive || Math.min(at, length - 1 - at) < MAX_STEPS / 2,
     )
     .slice(-2 * MAX_STEPS);
 }

@@ -48,9 +48,21 @@ export class StepLog {
   valueAtStart: string | undefined;
   /** The failure's diagnosis from the logged messages, such as where a value was lost. Set by `conclude`. */
   explanation: Explanation = {};
+  /** The first view of each replica and all later changes, in order. */
+  readonly shownViews: { region: number; view: unknown }[] = [];
   private readonly lines: StepLogLine[] = [];
-  /** The views that each replica has shown, in order. */
-  private readonly views = new Map<number, unknown[]>();
+
+  get length(): number {
+    return this.lines.length;
+  }
+
+  stepAt(index: number): ConvergeStep | undefined {
+    return this.lines[index]?.step;
+  }
+
+  private viewsOf(region: number): unknown[] {
+    return this.shownViews.filter((one) => one.region === region).map(({ view }) => view);
+  }
 
   addStep(kind: string, region: number, text: string | (() => string), more: Partial<ConvergeStep> = {}): ConvergeStep {
     const step = { kind: this.isFinal && kind === "deliver" ? "exchange" : kind, region, text: "", ...more };
@@ -121,11 +133,11 @@ export class StepLog {
 
   noteView(region: number, id: string, view: unknown): void {
     const value = show(view);
-    const earlier = this.views.get(region) ?? [];
+    const earlier = this.viewsOf(region);
     const changes = earlier.length > 0 ? listDifferences(earlier.slice(-1), view) : [];
     const hasChanged = changes.length > 0;
     this.valueAtStart ??= value;
-    if (hasChanged || earlier.length === 0) this.views.set(region, [...earlier, view]);
+    if (hasChanged || earlier.length === 0) this.shownViews.push({ region, view });
     if (hasChanged && this.lines.at(-1)?.step.region !== region)
       this.addStep("timer", region, `a timer of ${id} fires`);
     const line = this.lines.at(-1);
@@ -163,7 +175,7 @@ export class StepLog {
     if (lockedOut) return { lockedOut };
     // Tracing a value needs the view after each action, which a backlog omits.
     if (this.lines.some(({ step }) => step.kind === "backlog")) return {};
-    const [wrong, right] = [this.views.get(region)?.at(-1), expectedViews?.[0] ?? expected];
+    const [wrong, right] = [this.viewsOf(region).at(-1), expectedViews?.[0] ?? expected];
     const differences = [
       ...listExtraValues(right, wrong).map((value) => ({ value, shownBy: comparedWith, lackedBy: region })),
       ...listExtraValues(wrong, right).map((value) => ({ value, shownBy: region, lackedBy: comparedWith })),

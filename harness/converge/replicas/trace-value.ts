@@ -232,6 +232,7 @@ function traceRemoval(
       [comeback, `${name} is back`],
     );
   }
-  const reply = upload && listRepliesAfter(lines, upload, reader).at(-1);
+  // Without a server, the removal reaches the reader directly, and no later message is a reply to it.
+  const reply = upload && !reaches(reader)(upload) ? listRepliesAfter(lines, upload, reader).at(-1) : undefined;
   return reader === writer ? undefined : trace("removal missed", [reply, `${name} stays`]);
 }

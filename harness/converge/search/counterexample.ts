@@ -26,6 +26,7 @@ import { type RecordedStep, type Recording, recordStep, StaleStep } from "../wor
 import type { PreparedAdapter } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
 import type { Failure, World, WorldOptions } from "../world/world.ts";
+import { contrastWithPassingRun } from "./contrast.ts";
 import { FinalSteps } from "./final-steps.ts";
 import { type IsOver, shrink } from "./shrink.ts";
 import { describeEvent, describeStep, formatReplicaValue, withAcknowledgements } from "./step-texts.ts";
@@ -90,10 +91,13 @@ export function* shrinkAndDescribe(
     const again = yield* describeRecording(sizedRunner(shrunk), shrunk);
     if (again.oracle !== oracle) return again;
   }
+  const isExplained = application && described.oracle === oracle && !wasCutShort && !isStopped();
+  const contrast = isExplained ? yield* contrastWithPassingRun(sizedRunner(shrunk), shrunk) : undefined;
   return {
     ...described,
     steps: wasCutShort ? described.steps : withAcknowledgements(described.steps, runner.world.hasServer),
     eventsBefore: found.eventsBefore,
+    ...(contrast && { contrast }),
     ...(found.lacks && { lacks: found.lacks }),
     shrinkingCutShort: wasCutShort || undefined,
   };
