@@ -135,7 +135,9 @@ function summarizeUntested([first, ...others]: readonly string[]): string[] {
 export function workerHeadline({ rows }: WorkerTest, failsWithoutFault: boolean): string {
   const count = (state: string) => rows.filter((row) => row.state === state).length;
   const all = plural(count("passed") + count("failed") + count("not guaranteed"), "situation");
-  if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
+  const excused =
+    count("not guaranteed") > 0 ? `, and in ${count("not guaranteed")} more where once is not guaranteed` : "";
+  if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}${excused}.`;
   if (failsWithoutFault) return "The job went wrong without any fault.";
   const tolerated = rows.filter(({ state }) => state === "not guaranteed");
   if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}.`;
