@@ -1,3 +1,5 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 // One short, real run each of lock, converge and compare.
 import { expect, test } from "vitest";
 import { hasRedis } from "../needs-redis.ts";
@@ -26,4 +28,6 @@ test("harness converge passes a document CRDT and fails last-writer-wins rows, a
   expect((await converge("row-lww")).exitCode).toBe(1);
   const compared = await startHarness(["compare", "document/latest/report.html", "row-lww/latest/report.html"], cwd);
   expect(compared).toMatchObject({ exitCode: 1, stdout: expect.stringContaining("New failures: row-lww") });
+  const { correctness, defects } = JSON.parse(readFileSync(join(cwd, "harness-results/latest/result.json"), "utf8"));
+  expect(correctness.filter(({ fails }) => fails)).toHaveLength(defects.length);
 });

@@ -217,7 +217,6 @@ export const matrixOptions = {
   failOn: listOption({
     group: course,
     type: oneOf("broke", "hung", "unknown"),
-    summary:
-      "Also exit with code 1 if a matrix cell has this verdict, even for a built-in lock or a failure that no lock can prevent. Locks that are broken on purpose do not count",
+    summary: "Also fail if a cell has this verdict, unless its lock is broken on purpose",
   }),
 } as const;
