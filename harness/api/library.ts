@@ -18,9 +18,9 @@ export type {
   ScenarioClient,
   ScenarioRequestInit,
   ScenarioTools,
-  StandIn,
-  StandInTools,
+  Stub,
   StubOptions,
+  StubTools,
 } from "../contracts/app-scenario.ts";
 export { defineScenario } from "../contracts/app-scenario.ts";
 export type { Check, Evidence, Finding } from "../contracts/check.ts";

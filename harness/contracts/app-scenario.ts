@@ -21,20 +21,20 @@ export interface ScenarioTools {
   received: readonly ReceivedCall[];
 }
 
-export interface StandInTools {
+export interface StubTools {
   /**
    * Sends the service a request, as a provider sends a webhook. Its method is POST by default.
-   * The search sends it before and after the stand-in's own answer, twice, and again after an error.
+   * The search sends it before and after the stub's own answer, twice, and again after an error.
    */
   callBack(path: string, init?: ScenarioRequestInit): void;
 }
 
 /** Answers in the place of an outside service. */
-export type StandIn = (request: Request, tools: StandInTools) => Response | Promise<Response>;
+export type Stub = (request: Request, tools: StubTools) => Response | Promise<Response>;
 
 /** A stub with its provider's rules for idempotency keys. */
 export interface StubOptions {
-  answer: StandIn;
+  answer: Stub;
   /** Returns a call's idempotency key, or undefined if it has none. By default, a known provider's own key is read, and otherwise the common headers. */
   idempotencyKey?(call: ReceivedCall): string | undefined;
   /** Whether a key that is reused with different parameters gets status 400, instead of the first response. */
@@ -47,7 +47,7 @@ export interface StubOptions {
  * { answer: "smtp", idempotencyKey: (mail) => mail.headers["x-entity-id"] }
  */
 export interface ProviderOptions extends Omit<StubOptions, "answer"> {
-  answer?: StandIn | "smtp" | "smtp-starttls";
+  answer?: Stub | "smtp" | "smtp-starttls";
 }
 
 /** Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right. */
@@ -58,8 +58,8 @@ export interface AppScenario<State = ScenarioTools> {
   actions: Record<string, (state: State) => Promise<Response>>;
   /** Reads at the end. What it returns is compared: a response, data, or a list of them. */
   observe?(state: State): unknown;
-  /** Stand-ins for outside services, by host. `"smtp"` takes mails, and `"smtp-starttls"` also offers STARTTLS. */
-  services?: Record<string, "smtp" | "smtp-starttls" | StandIn | ProviderOptions>;
+  /** Stubs for outside services, by host. `"smtp"` takes mails, and `"smtp-starttls"` also offers STARTTLS. */
+  services?: Record<string, "smtp" | "smtp-starttls" | Stub | ProviderOptions>;
   /** The actions whose second call must change nothing. */
   idempotent?: readonly string[];
   /** Tables, `table.column` or hosts that are not compared. */

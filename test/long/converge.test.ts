@@ -77,7 +77,8 @@ test("an app that rejects timestamps far in the future passes, with a note that 
     status: "passed",
     assumptions: expect.arrayContaining([guard]),
   });
-  expect((await search("apps/states", { guards: true, maxClockSkewMs: 50_000 })).assumptions).not.toContainEqual(guard);
+  const { status, assumptions } = await search("apps/states", { guards: true, maxClockSkewMs: 50_000 });
+  expect([status, assumptions]).toEqual(["passed", undefined]);
 });
 
 test.each([

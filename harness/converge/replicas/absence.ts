@@ -56,7 +56,9 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
 
   for (const message of network.listInFlight()) {
     if (world.mail.from[message] !== device.index && world.mail.to[message] !== device.index) continue;
-    if (!(await execution.lose(message))) world.coverage.count("messages kept for an offline replica");
+    const isKept = !(await execution.lose(message));
+    if (isKept && devices.application.definition.network?.survivesLoss === undefined)
+      world.coverage.count("messages kept for an offline replica");
   }
   network.expireSentMessages();
   if (stepLog) stepLog.isExchanging = false;

@@ -1,4 +1,4 @@
-import type { ProviderOptions, ReceivedCall, StandInTools } from "../../contracts/app-scenario.ts";
+import type { ProviderOptions, ReceivedCall, StubTools } from "../../contracts/app-scenario.ts";
 import { isTelemetryHost } from "../../core/host-names.ts";
 import type { Tables } from "../data/outcome.ts";
 import { createClient } from "../scenario/client.ts";
@@ -18,7 +18,7 @@ import {
 } from "./idempotency-keys.ts";
 import { PROVIDERS } from "./providers.ts";
 
-type WebhookArguments = Parameters<StandInTools["callBack"]>;
+type WebhookArguments = Parameters<StubTools["callBack"]>;
 
 /** A call to a stub that carried an idempotency key. Duplicates and rejected calls are recorded, but do not count as side effects. */
 interface IdempotentCall {
