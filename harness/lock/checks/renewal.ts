@@ -51,6 +51,7 @@ export const renewalChecker: LockPropertyChecker = {
       title: "The lock did not resume renewing after a fault, and its key expired during the job",
       why: "The fault ended in time to save the key, but no further renewal reached Redis.",
       fix: "Keep renewing after an error, and retry before the key expires.",
+      followsFrom: ["renewal: ran out"],
       suspicion: true,
     },
     "renewal: shortened lease": {

@@ -72,6 +72,7 @@ test("a defect hides only the warnings about its own mistake", () => {
   expect(isCoveredByDefect(unguarded("deleted"), seen(["ownership: deleted"], []))).toBe(true);
   expect(isCoveredByDefect(unguarded("extended"), seen(["ownership: deleted"], []))).toBe(false);
   expect(isCoveredByDefect(seen(["renewal: growing lease"], []), seen(["renewal: ran out"], []))).toBe(false);
+  expect(isCoveredByDefect(seen(["renewal: not resumed"], []), seen(["renewal: ran out"], []))).toBe(true);
 });
 
 test("once the search has found an early release, it blames that bug for a deleted key or a job's unhandled error, but not for an expired key or a Redis error", () => {
