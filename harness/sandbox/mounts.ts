@@ -53,7 +53,8 @@ export function writeMountScript(settings: SandboxSettings, sockets: readonly st
   const isFolder = (path: string) => statSync(path).isDirectory();
   const overlays = outermost.filter(isFolder).flatMap((folder) => splitAtMounts(folder, mounts));
   const steps = [
-    ...real.map((path, at) => ({ path, line: `mount -nc --rbind real${at} ${quote(path)}` })),
+    // Move these mounts, so that a program that empties its temporary folder cannot reach the real files through it.
+    ...real.map((path, at) => ({ path, line: `mount -nc --move real${at} ${quote(path)}` })),
     ...outermost
       .filter((path) => !isFolder(path) || !overlays.includes(path))
       .map((path) => ({ path, line: `protect ${quote(path)}` })),
