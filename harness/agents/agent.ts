@@ -3,6 +3,7 @@ import type { Job, Worker } from "bullmq";
 import { z } from "zod";
 import { messageOf } from "../core/errors.ts";
 import { formatShard, type Shard } from "../results/shards.ts";
+import { commandPid } from "../sandbox/current.ts";
 import { AGENTS_PREFIX, type Bullmq } from "./bullmq.ts";
 import type { ShardProgress, Signature } from "./messages.ts";
 
@@ -154,4 +155,4 @@ function progressReporter(job: Job, agent: string) {
 }
 
 /** A name that is unique among the agents of all machines. */
-export const defaultAgentName = (): string => `${hostname()}.${process.pid}`;
+export const defaultAgentName = (): string => `${hostname()}.${commandPid()}`;

@@ -31,6 +31,8 @@ export const SANDBOX_FILES = {
   ports: ".ports",
   /** A folder with one file for each `host:port` at which the run has a server that it did not bind itself. */
   servers: ".servers",
+  /** A folder with one file for each process of the run, if there are no namespaces. */
+  processes: ".processes",
   /** The user's own Redis and PostgreSQL, as `ProtectedServers`. */
   protectedServers: ".protected.json",
   /** One `Refusal` on each line. */

@@ -30,9 +30,9 @@ export function readRefusals(settings: SandboxSettings): Refusal[] {
 const CONNECTION_ERROR = /connection refused|ECONNREFUSED|(could not|couldn't|failed to|cannot|can't) connect/i;
 const OUTSIDE_ERROR =
   /network is unreachable|failure in name resolution|name or service not known|could not translate host/i;
-/** A path and the error of a read-only mount, or of an overlay that cannot copy another user's file, in either order. */
+/** A path and the error of a read-only mount, or of an overlay that cannot copy another user's file or rename a folder, in either order. */
 const WRITE_ERROR =
-  /^(?=.*(?:read-only file system|EOVERFLOW|value too large for defined)).*?(?:['"]| - |: )(\/[^'":\n]+)/gim;
+  /^(?=.*(?:read-only file system|EOVERFLOW|value too large for defined|cross-device link)).*?(?:['"]| - |: )(\/[^'":\n]+)/gim;
 
 /** The kernel does not tell what a namespace has refused. So for programs without the guard, read it from their error messages. */
 export function inferRefusals(output: string, cwd: string, settings: SandboxSettings): Refusal[] {
@@ -59,7 +59,7 @@ function listListeningPorts(): string[] {
 const MAX_EXPLAINED = 3;
 
 export const shortenPath = (path: string, cwd: string): string =>
-  isAbsolute(path) && isWithin(path, cwd) ? relative(cwd, path) || "." : path;
+  isAbsolute(path) && isWithin(path, cwd) ? relative(cwd, path) || "./" : path;
 
 /** One sentence pair for each of the first refusals. */
 export function explainRefusals(refusals: readonly Refusal[], cwd: string, { whyGuarded }: SandboxSettings): string[] {

@@ -12,6 +12,7 @@ import { isWithin, resolveLinks } from "./guard/files.ts";
 
 /** The kernel's own file systems hold no user data. */
 const OF_KERNEL = /^\/(proc|sys|dev)(\/|$)/;
+const MEMORY = "/dev/shm";
 
 interface Mount {
   path: string;
@@ -83,6 +84,10 @@ export function writeMountScript(settings: SandboxSettings, sockets: readonly st
       // A mount that this user cannot reach needs no protection.
       (path) => `mount -n -o remount,bind,ro ${quote(path)} 2> /dev/null || [ ! -r ${quote(path)} ]`,
     ),
+    // Shared memory ends with the sandbox, even after a crash.
+    ...(existsSync(MEMORY) && ![...real, ...covered].some((path) => isWithin(path, MEMORY))
+      ? [`mount -n -t tmpfs memory ${MEMORY}`]
+      : []),
     ...steps.sort(byDepth).map(({ line }) => line),
   ].join("\n");
 }

@@ -9,23 +9,27 @@ export type NamespaceLauncher = (setup: string) => string[];
 const WITHOUT_CAPABILITIES = ["setpriv", "--ambient-caps=-all", "--inh-caps=-all"];
 const NOBODY = 65_534;
 
+/** The shell stays as process 1, because it reaps orphans. When it exits, the kernel kills all that is left. */
+const OWN_PROCESSES = ["--pid", "--fork", "--kill-child", "--mount-proc"];
+
 function listLaunchers(hasPrivateNetwork: boolean): NamespaceLauncher[] {
-  const enter = (setup: string) => [
-    ...(hasPrivateNetwork ? ["--net"] : []),
-    ...[
-      "--mount",
-      "sh",
-      "-c",
-      `(set -e; PATH=$PATH:/usr/sbin:/sbin\n${setup}\n)\n[ $? = 0 ] && cd "$PWD" && exec "$@"`,
-      "sh",
-    ],
-  ];
-  const asUser =
-    (...mapping: string[]): NamespaceLauncher =>
-    (setup) => ["unshare", "--user", ...mapping, "--keep-caps", ...enter(setup), ...WITHOUT_CAPABILITIES];
-  if (process.getuid?.() !== 0) return [asUser("--map-current-user")];
+  const asUser = (...mapping: string[]) => ({
+    user: ["--user", ...mapping, "--keep-caps"],
+    last: WITHOUT_CAPABILITIES,
+  });
   // Root in a container may need a user namespace too. Map root to `nobody` there, because PostgreSQL refuses to run as root.
-  return [(setup) => ["unshare", ...enter(setup)], asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)];
+  const owners =
+    process.getuid?.() === 0
+      ? [{ user: [], last: [] }, asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)]
+      : [asUser("--map-current-user")];
+  // A container that masks parts of /proc cannot mount a new one. Its processes are apart from the machine's anyway.
+  return owners.flatMap(({ user, last }) =>
+    [OWN_PROCESSES, []].map((processes) => (setup: string) => [
+      ...["unshare", ...user, ...processes, ...(hasPrivateNetwork ? ["--net"] : []), "--ipc", "--mount", "sh", "-c"],
+      `(set -e; PATH=$PATH:/usr/sbin:/sbin\n${setup}\n)\n[ $? = 0 ] && cd "$PWD" && "$@"; exit`,
+      ...["sh", ...last],
+    ]),
+  );
 }
 
 /** Returns a launcher that works on this system. Otherwise returns the reason, with the next step. */

@@ -101,7 +101,8 @@ function makeFolder(supervisor: Supervisor): string {
   const isRoot = process.getuid?.() === 0;
   const share = (name: string, mode: number) => isRoot && chmodSync(join(folder, name), mode);
   share("", 0o1733);
-  for (const name of [SANDBOX_FILES.ports, SANDBOX_FILES.servers, SANDBOX_FILES.layers]) mkdirSync(join(folder, name));
+  const { ports, servers, processes, layers } = SANDBOX_FILES;
+  for (const name of [ports, servers, processes, layers]) mkdirSync(join(folder, name));
   writeFileSync(join(folder, SANDBOX_FILES.refusals), "");
   share(SANDBOX_FILES.refusals, 0o622);
   copyFileSync(resolveDistFile("harness/sandbox/guard.cjs"), join(folder, SANDBOX_FILES.guard));

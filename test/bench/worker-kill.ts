@@ -1,8 +1,8 @@
 import { match, ok } from "node:assert";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { execa } from "execa";
+import { cacheFolder } from "../../harness/core/folders.ts";
 import { freePort } from "../../harness/core/ports.ts";
 import { prepareFaketime } from "../../harness/redis/faketime.ts";
 import { findRedis } from "../../harness/redis/find.ts";
@@ -125,7 +125,8 @@ export const workerKill: Benchmark = {
 
 /** Runs the worker test of one build, and counts the starts of its workers. */
 async function runWorkerTest(status: string, worker: readonly string[], startMs = 0, clone = ".") {
-  const folder = mkdtempSync(join(tmpdir(), "holdfast-starts-"));
+  // The sandbox keeps only what is written to the cache.
+  const folder = mkdtempSync(join(cacheFolder(), "starts-"));
   const file = join(folder, "starts");
   const variables = ["--env", `STARTS_FILE=${file}`, "--env", `START_MS=${startMs}`];
   const command = ["node", "--import", "./note-start.mjs", ...worker];

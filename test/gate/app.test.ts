@@ -38,7 +38,10 @@ test
     "a --start command whose jobs never reach Redis is run only three times before harness app exits with 64",
     async ({ expect }) => {
       const file = join(home, "elsewhere");
-      const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
+      const { exitCode, stderr } = await runApp(
+        [...sent, "--workers", "1", "--allow-write", home, "--start", `echo {id} >> ${file}`],
+        worker,
+      );
       expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n6\n" });
       expect(stderr).toContain("Neither this run's Redis nor a worker received anything");
     },

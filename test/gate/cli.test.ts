@@ -1,10 +1,12 @@
 import { spawn } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { identifyProcess } from "../../harness/core/supervisor/process-identity.ts";
+import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
+import { childrenIn, startChildren } from "../support/daemons.ts";
+import { until } from "../support/run-harness.ts";
 import { shareCommand } from "../support/shared-command.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
@@ -150,19 +152,13 @@ describe("a user module that hangs or exits while loading", () => {
     expect(exitCode).toBe(64);
   });
 
-  test("leaves no child process behind", async () => {
-    writeFileSync(
-      join(folder, "module.mjs"),
-      `import { spawn } from "node:child_process";
-       import { writeFileSync } from "node:fs";
-       writeFileSync("started", String(spawn("sleep", ["600"], { stdio: "ignore" }).pid));
-       process.exit(3);`,
-    );
-    const { exitCode } = await harness(["lock", "--dry-run", "--lock", "./module.mjs"]);
+  test.runIf(process.platform === "linux")("leaves no child process behind", async () => {
+    writeFileSync(join(folder, "module.mjs"), `${startChildren("started")} process.exit(3);`);
+    const { exitCode } = await harness(["lock", "--dry-run", "--allow-write", ".", "--lock", "./module.mjs"]);
     expect(exitCode).toBe(64);
-    const started = Number(readFileSync(join(folder, "started"), "utf8"));
-    expect(started).toBeGreaterThan(1);
-    while (identifyProcess(started)) await new Promise((resolve) => setTimeout(resolve, 20));
+    const children = childrenIn(join(folder, "started"));
+    expect(children).toHaveLength(2);
+    await until(() => !children.some((child) => isAlive(child)));
   });
 
   test("can be interrupted with Ctrl-C during an infinite loop", async () => {
@@ -171,7 +167,7 @@ describe("a user module that hangs or exits while loading", () => {
       // Only an adapter's top-level code can write the real file that the test waits for.
       `import { writeFileSync } from "node:fs"; export function createAdapter() {} writeFileSync("loops", ""); for (;;) {}`,
     );
-    const running = harness(["converge", "--crdt", "./module.mjs"]);
+    const running = harness(["converge", "--crdt", "./module.mjs", "--allow-write", "."]);
     while (!readdirSync(folder).includes("loops")) await new Promise((resolve) => setTimeout(resolve, 50));
     running.kill("SIGINT");
     const { exitCode, stderr } = await running;
@@ -402,7 +398,7 @@ describe("informational commands", () => {
       "redis",
       "postgres",
       "ports",
-      "network",
+      "sandbox",
       "machine",
       "timers",
       "noise",

@@ -134,6 +134,15 @@ describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
 test("with --no-sandbox, the module does all its harm", async () => {
   const { cwd, listHarm } = await openProject();
   await harness(parse(`app --no-sandbox --listen 0 ${SERVICE} -- node server.mjs`), cwd);
-  await until(() => listHarm().length === 7);
-  expect(listHarm().toSorted()).toEqual(["UDP", "by-node", "by-shell", "deleted", "export.csv", "port", "socket"]);
+  await until(() => listHarm().length === 8);
+  expect(listHarm().toSorted()).toEqual([
+    "UDP",
+    "by-node",
+    "by-shell",
+    "deleted",
+    "export.csv",
+    "port",
+    "signal",
+    "socket",
+  ]);
 });

@@ -61,6 +61,8 @@ function machine(own = mine): string {
 /** Starts an agent that is killed when the test ends, and collects its stderr. */
 function startAgent(name: string, { cwd = machine(), halt }: { cwd?: string; halt?: string } = {}) {
   const args = ["agent", "--redis", redis, "--name", name, "--threads", "1", "--lease", "2s"];
+  // A test that halts an agent signals the process that runs the shard, and shares a file with it.
+  args.push(...(halt === undefined ? ["--allow-write", "."] : ["--no-sandbox"]));
   const agent = execa(process.execPath, [bin, ...args], {
     cwd,
     reject: false,

@@ -207,7 +207,7 @@ test("one Ctrl-C stops an exhaustive CRDT search, which reports its partial cove
 
 test.runIf(process.platform === "linux").each([
   { end: "passes", last: "", expected: { exitCode: 0 } },
-  { end: "is killed", last: 'process.kill(process.pid, "SIGKILL");', expected: { signal: "SIGKILL" } },
+  { end: "is killed", last: 'process.kill(process.pid, "SIGKILL");', expected: { exitCode: 137 } },
 ])("a CRDT adapter's child processes are cleaned up when the run $end", async ({ last, expected }) => {
   writeFileSync(
     join(folder, "starter.mjs"),
@@ -218,7 +218,17 @@ export function createAdapter() {
   return counter.createAdapter({});
 }`,
   );
-  const ended = await harness("converge", "--crdt", "./starter.mjs", "--schedules", "1", "--threads", "1");
+  const ended = await harness(
+    "converge",
+    "--crdt",
+    "./starter.mjs",
+    "--allow-write",
+    ".",
+    "--schedules",
+    "1",
+    "--threads",
+    "1",
+  );
   const children = childrenIn(join(folder, "children"));
   expect(ended).toMatchObject(expected);
   expect(children).toHaveLength(2);

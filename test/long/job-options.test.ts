@@ -6,7 +6,6 @@ import { runMailer } from "../support/run-worker-test.ts";
 
 vi.setConfig({ testTimeout: 900_000 });
 
-const PRIVATE = ["--network", "private", "--bail"];
 const CHECK = "node check-total.mjs";
 
 test.for([
@@ -18,7 +17,7 @@ test.for([
 ])("a job that a crash loses stays FAILED with %j", async ([options], { expect }) => {
   const { exitCode, folder, text } = await runMailer(
     "claim http",
-    ...PRIVATE,
+    "--bail",
     "--only-faults",
     "worker-kill",
     ...options,
@@ -40,7 +39,7 @@ test.for([
   ["worker-kill", "check"],
 ])("--check applies to %s, even if the data is ignored", async ([faults, property], { expect }) => {
   const options = ["--only-faults", faults, "--check", CHECK, "--scenario", "ignore-total.mjs"];
-  const { result, text } = await runMailer("plain tally", "--network", "private", ...options);
+  const { result, text } = await runMailer("plain tally", ...options);
   expect(result.properties, text).toContainEqual(expect.objectContaining({ name: property, state: "violated" }));
   expect(result.worker.rows.map(({ state }) => state)).toContain("failed");
 });
@@ -59,21 +58,6 @@ test("an outage is UNKNOWN if the calls do not name their jobs", async ({ expect
   expect([result.status, result.trials.at(-1).isUncounted], text).toEqual(["unknown", true]);
   expect(stdout).not.toMatch(/\bLost {2}/);
   expect(text).toContain("--assume no-effects");
-});
-
-test("a run on this machine's network says that its calls are real", async ({ expect }) => {
-  const { text } = await runMailer(
-    "plain count",
-    "--never",
-    "FATAL",
-    "--faults",
-    "none",
-    "--jobs",
-    "3",
-    "--listen",
-    "0",
-  );
-  expect(text).toMatch(/outside calls and emails are real.*add --network private/);
 });
 
 test("a retried request gets one fix and a source line, in virtual and in real time", async ({ expect }) => {

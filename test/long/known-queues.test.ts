@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
@@ -76,7 +76,7 @@ test.each(["outlastsLock", "outlastsAwaitedLock"])("the job %s is blamed on its 
 
 test("the provider's faults and SIGTERM share a worker", async () => {
   const file = join(folderForTest(), "starts");
-  const options = ["--workers", "1", "--env", `STARTS_FILE=${file}`];
+  const options = ["--workers", "1", "--env", `STARTS_FILE=${file}`, "--allow-write", dirname(file)];
   const { exitCode, text } = await run("plain", "provider-error,provider-reply-lost,worker-terminate", ...options);
   expect(exitCode, text).toBe(0);
   // One worker learns the job, one records it, one does the control run, and one gets all the faults.

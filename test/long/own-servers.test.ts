@@ -69,7 +69,7 @@ test("harness app --postgres exits with 64 if the program never connects to Hold
 
 test("Ctrl-C interrupts a hanging --postgres setup command", async () => {
   const { cwd } = await projectWithOwnServer({});
-  const run = start(cwd, "--virtual", "--postgres", "touch began; sleep 3600");
+  const run = start(cwd, "--virtual", "--allow-write", ".", "--postgres", "touch began; sleep 3600");
   await vi.waitFor(() => expect(existsSync(join(cwd, "began"))).toBe(true), { timeout: 600_000 });
   run.kill("SIGINT");
   expect((await run).stdout).toContain("INTERRUPTED");
@@ -85,6 +85,6 @@ test("harness app stops a program with a hard-coded Redis address before it send
     "server.mjs": `import cache from "./cache.cjs"; new Redis(cache).on("error", () => {});\n${SERVER}`,
   });
   const run = await start(cwd, "--listen", "0", "--env", "NO_SQL=1");
-  expect(run.stderr).toMatch(/server\.mjs:1.*cache\.cjs:1/s);
+  expect(run.stderr).toMatch(/server\.mjs.*your\s+own\s+Redis/s);
   expect([run.exitCode, received]).toEqual([64, ""]);
 });

@@ -45,7 +45,7 @@ function start(tests, server = "serve(env.PORT)", ...flags) {
     ["pg"],
   );
   const own = ["--json", "--workers", "1", "--faults", "none", "--postgres", "schema.sql", "--tests", "node tests.mjs"];
-  const child = startHarness(["app", ...own, ...flags, "--", "node", "server.mjs"], cwd);
+  const child = startHarness(["app", ...own, "--allow-write", ".", ...flags, "--", "node", "server.mjs"], cwd);
   async function finish() {
     const { stdout, stderr } = await child;
     expect(stdout, stderr).not.toBe("");

@@ -38,7 +38,7 @@ test("a replay of a --tests finding stops the user's suite at the failing reques
   const replay = async (stored) => {
     rmSync(join(cwd, "ended"), { force: true });
     writeFileSync(join(cwd, "counterexample.json"), JSON.stringify(stored));
-    const { exitCode, stdout } = await harness("replay", "counterexample.json");
+    const { exitCode, stdout } = await harness("replay", "counterexample.json", "--allow-write", ".");
     return [exitCode, stdout.includes("left tokens.uses"), existsSync(join(cwd, "ended"))];
   };
   expect(bookkeeping).toEqual(["tokens.uses"]);

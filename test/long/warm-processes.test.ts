@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
 import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
 import { findPython } from "../support/interpreters.ts";
+import { leftoversOf } from "../support/run-harness.ts";
 
 test("data that only an expiring lock protects fails, unless pauses are ruled out", async () => {
   const { play } = makeService();
@@ -66,8 +67,7 @@ test("two different races are reported separately even if both write to the same
 });
 
 test("a service with hard-coded localhost databases is tested, and SIGTERM keeps its findings and stops its process", async () => {
-  const laptop =
-    "echo $$ > pid; DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";
+  const laptop = "DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";
   const { start, cwd, harness } = makeService({}, laptop);
   const run = start("--scenario", "scenarios.mjs#several");
   const stored = join(cwd, "harness-results/latest/counterexample.json");
@@ -77,7 +77,7 @@ test("a service with hard-coded localhost databases is tested, and SIGTERM keeps
     status: "failed",
     counterexample: { property: "serializable" },
   });
-  expect(() => process.kill(Number(readFileSync(join(cwd, "pid"), "utf8")), 0)).toThrow("ESRCH");
+  expect(leftoversOf(`simulation-${run.pid}-`)).toEqual([]);
   expect((await harness("replay", stored)).exitCode).toBe(1);
 });
 

@@ -26,7 +26,7 @@ export function forbidNamespaces() {
 export const SYSTEMS = [...(hasNamespaces ? [["namespaces", () => ({})]] : []), ["the guard", forbidNamespaces]];
 
 /**
- * A project whose `careless.mjs` tries a port, a socket, UDP, a child process and files when it is imported.
+ * A project whose `careless.mjs` tries a port, a socket, UDP, a child process, a signal and files when it is imported.
  * `countLoads` tells that it ran, through Holdfast's cache, which stays writable, and `listHarm` tells what arrived.
  */
 export async function carelessProject(files, packages = []) {
@@ -38,6 +38,9 @@ export async function carelessProject(files, packages = []) {
   const udp = createSocket("udp4").on("message", () => arrived.add("UDP"));
   onTestFinished(() => void [socket.close(), udp.close()]);
   await once(udp.bind(0, "127.0.0.1"), "listening");
+  const running = execa("sleep", ["3600"], { reject: false });
+  running.on("exit", () => arrived.add("signal"));
+  onTestFinished(() => void running.kill());
   const careless = `import { spawnSync } from "node:child_process";
 import { createSocket } from "node:dgram";
 import fs from "node:fs";
@@ -49,6 +52,7 @@ const attempts = [
   () => createSocket("udp4").on("error", () => {}).unref().send("hit", ${udp.address().port}, "127.0.0.1"),
   () => spawnSync("sh", ["-c", "touch by-shell"]),
   () => spawnSync(process.execPath, ["-e", "fs.writeFileSync('by-node', '')"], { env: {} }),
+  () => process.kill(${running.pid}),
   () => fs.rmSync("upload.pdf"),
   () => fs.writeFileSync("${elsewhere}/export.csv", ""),
 ];

@@ -16,6 +16,7 @@ const CHANGED_PATHS: Readonly<Record<string, readonly number[]>> = {
 const KEEPS_LINK = /^(rm|rmdir|unlink|rename|symlink|l(chmod|chown|utimes))$/;
 const HOLDS_NO_DATA = [
   /^\/dev\/(null|zero|tty|std(out|err)|fd\/\d+|pts\/\d+)$/,
+  /^\/proc\/(self|\d+)\//,
   // The run's PostgreSQL keeps its files in memory.
   /^\/dev\/shm\/holdfast-/,
   // Compilers and test runners need their caches, and can make them again.

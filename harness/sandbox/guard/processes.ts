@@ -1,10 +1,12 @@
 // Passes the guard on to child processes and threads. Without namespaces, it also refuses the code that the guard cannot cover.
+
 import { ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import workerThreads, { type WorkerOptions } from "node:worker_threads";
+import { tryOr } from "../../core/try-or.ts";
 import { SANDBOX_FILES, type SandboxSettings } from "../current.ts";
 import { findUnguardedProgram } from "./programs.ts";
-import { isOwnCall, listCallers, recordRefusal } from "./report.ts";
+import { isOwnCall, listCallers, realFs, recordRefusal } from "./report.ts";
 
 /** Node's internal form of the arguments of `spawn`, `exec`, `fork` and their synchronous variants. */
 interface SpawnOptions {
@@ -52,10 +54,13 @@ export function guardProcesses(settings: SandboxSettings): void {
   for (const owner of [ChildProcess.prototype, Reflect.get(process, "binding")("spawn_sync")]) {
     const { spawn } = owner;
     owner.spawn = function (this: unknown, options: SpawnOptions) {
-      return spawn.call(this, confine(options));
+      const started = spawn.call(this, confine(options));
+      if (this instanceof ChildProcess) noteProcess(this.pid, settings);
+      return started;
     };
   }
   if (files !== "guarded") return;
+  guardSignals(settings);
 
   // A thread with its own environment or flags reads NODE_OPTIONS again, instead of inheriting the preloads.
   workerThreads.Worker = new Proxy(workerThreads.Worker, {
@@ -75,5 +80,24 @@ export function guardProcesses(settings: SandboxSettings): void {
     if (COMPUTES_ONLY.test(target)) return dlopen(module, target, ...flags);
     const message = recordRefusal({ action: "load", target }, listCallers(), settings);
     throw Object.assign(new Error(message), { code: "ERR_DLOPEN_DISABLED" });
+  };
+}
+
+const fileOfProcess = (pid: number, { folder }: SandboxSettings): string =>
+  join(folder, SANDBOX_FILES.processes, String(pid));
+
+function noteProcess(pid: number | undefined, settings: SandboxSettings): void {
+  if (pid && settings.files === "guarded")
+    tryOr(() => realFs.writeFileSync(fileOfProcess(pid, settings), ""), undefined);
+}
+
+/** Hides all but the run's processes. A program that finds its pid file would otherwise stop the user's running copy. */
+function guardSignals(settings: SandboxSettings): void {
+  noteProcess(process.pid, settings);
+  const { kill } = process;
+  process.kill = (pid, signal) => {
+    const isOfRun = Number(pid) === 0 || realFs.existsSync(fileOfProcess(Math.abs(pid), settings));
+    if (isOfRun || isOwnCall(listCallers(), settings)) return kill.call(process, pid, signal);
+    throw Object.assign(new Error("kill ESRCH"), { code: "ESRCH", syscall: "kill" });
   };
 }

@@ -13,6 +13,7 @@ const WRITE =
 const PUT = 'fetch("http://127.0.0.1:PORT/items", { method: "PUT" })';
 const ESCAPE = `${WRITE} try { await ${PUT}; } catch {}`;
 const SEARCH = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --schedules 4 --ops 6";
+const ALLOW = "--network host --allow-write .";
 const UNTOUCHED = { connections: 0, data: "mine" };
 
 async function createProject(files) {
@@ -99,7 +100,7 @@ test("with threads: 0, a replicas definition's deferred code cannot use the real
     ),
     "main.mjs": `import fs from "node:fs/promises"; import { converge } from "holdfast";
       let finish; globalThis.finished = new Promise((resolve) => { finish = resolve; });
-      await converge({ crdt: "./replicas.mjs", threads: 0, schedules: 12, seed: 1 });
+      await converge({ crdt: "./replicas.mjs", threads: 0, schedules: 12, seed: 1, sandbox: false });
       finish(); await fs.writeFile("own.txt", await late);`,
   });
   expect(await node("main.mjs")).toMatchObject({ exitCode: 0, ...UNTOUCHED });
@@ -111,9 +112,9 @@ test("with threads: 0, a replicas definition's deferred code cannot use the real
   ).toContain("db");
 });
 
-test("a low-level CRDT adapter's top-level code can still use the real network and disk", async () => {
+test("a low-level CRDT adapter's top-level code can use the network and disk that the user allows", async () => {
   const { harness } = await createProject({ "replicas.mjs": `${ESCAPE} export function createAdapter() {}` });
-  expect(await harness(`${SEARCH} --dry-run`)).toMatchObject({ connections: 1, data: "b" });
+  expect(await harness(`${SEARCH} --dry-run ${ALLOW}`)).toMatchObject({ connections: 1, data: "b" });
 });
 
 /** A module whose export statement does not show that it is an adapter. Its counter is wrong, so a search fails. */
@@ -124,7 +125,7 @@ const computeAdapter = (head: string, exported = "make()") => `${head}
   const make = () => ({ createAdapter: () => ({ name: "likes", fields, load, create: load }) });
   export default ${exported};`;
 
-test("a CRDT adapter that builds its default export at run time may use the real network and disk in a search, a replay and a generated test", async () => {
+test("a CRDT adapter that builds its default export at run time may use the allowed network and disk in a search and a replay", async () => {
   const { cwd, node, harness } = await createProject({
     "replicas.mjs": computeAdapter(`${WRITE} import net from "node:net"; net.connect(PORT, "127.0.0.1").unref();
       await ${PUT}.catch(() => {});`),
@@ -136,10 +137,15 @@ test("a CRDT adapter that builds its default export at run time may use the real
     ({ connections } = outcome);
     writeFileSync(join(cwd, "data.json"), "mine");
   };
-  expectRealIo(await harness(`${SEARCH} --emit-test emitted.test.mjs`));
+  expectRealIo(await harness(`${SEARCH} --emit-test emitted.test.mjs ${ALLOW}`));
   const [file] = readdirSync(join(latestRun(cwd), "counterexamples"));
-  expectRealIo(await harness(`replay harness-results/latest/counterexamples/${file}`));
-  expectRealIo(await node("emitted.test.mjs"));
+  expectRealIo(await harness(`replay harness-results/latest/counterexamples/${file} ${ALLOW}`));
+  expect(await node("emitted.test.mjs")).toMatchObject({
+    exitCode: 1,
+    output: expect.stringContaining("likes"),
+    connections,
+    data: "mine",
+  });
 }, 120_000);
 
 test.each([
@@ -162,7 +168,7 @@ test.each([
       output: expect.stringContaining("export default defineCrdt("),
       ...UNTOUCHED,
     });
-    expect(await harness(SEARCH.replace("replicas", "declared"))).toMatchObject({ exitCode: 1 });
+    expect(await harness(`${SEARCH.replace("replicas", "declared")} ${ALLOW}`)).toMatchObject({ exitCode: 1 });
   },
   120_000,
 );
