@@ -28,6 +28,12 @@ function listRunners({ plan, redelivery: firstJob }: AppRequest): Runner[] {
   return order.filter((runner) => named.has(runner));
 }
 
+/** Announces a defect. The rest of the run may take minutes, so its source line and fix come with it. */
+function describeFound(message: string, story: AppResult["findings"][number]["story"]): string {
+  const details = [story?.source?.place, story?.fix].filter(Boolean);
+  return [`Found: ${message}`, ...details].join("\n  ");
+}
+
 /** Runs `harness app`, and stores the result. */
 export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<RecordedRun<AppResult>> {
   return await recordRun({ kind: "app", request, io }, async (run) => {
@@ -58,7 +64,8 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     }
     function saveProgress(): void {
       if (listNewFindings().length > 0)
-        for (const { message, story } of resultOf().findings) if (story) announce(`Found: ${message}`);
+        for (const { message, story } of resultOf().findings)
+          if (story) announce(describeFound(message, request.bail ? undefined : story));
       run.save("the run ended before it had tested every fault");
     }
     function continues(): boolean {

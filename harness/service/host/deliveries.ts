@@ -134,7 +134,11 @@ export class JobDeliveryController implements JobDelivery {
     job: QueuedJob,
     delivery: "first" | "second",
     withinMs: number,
-    { label = `the job${delivery === "second" ? " again" : ""}`, staysHeld = false } = {},
+    {
+      label = `the job${delivery === "second" ? " again" : ""}`,
+      staysHeld = false,
+      isHopeless = (): boolean => false,
+    } = {},
   ): Promise<string[]> {
     const { traffic } = this.parts;
     const workers = this.parts.processes.listWorkerNames(delivery);
@@ -150,6 +154,7 @@ export class JobDeliveryController implements JobDelivery {
         return sources;
       }
       if (passNext) passNext();
+      else if (isHopeless()) break;
       else await this.sleep(POLL_INTERVAL_MS);
     }
     return [];

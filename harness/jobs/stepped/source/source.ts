@@ -164,7 +164,9 @@ export class JobSource implements ActionSource {
     traffic.isRecording = true;
     const startedAtMs = Date.now();
     const offeredMs = performance.now();
-    const sources = await deliveries.offer(added, "first", dequeueTimeoutMs);
+    // A worker that a store has refused fails its first run anyway, and `explainError` names that store.
+    const isHopeless = () => explainRefusals(deployment) !== undefined;
+    const sources = await deliveries.offer(added, "first", dequeueTimeoutMs, { isHopeless });
     const waitedMs = performance.now() - offeredMs;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0) {
