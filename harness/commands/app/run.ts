@@ -30,8 +30,8 @@ function listRunners({ plan, redelivery: firstJob }: AppRequest): Runner[] {
 
 /** Announces a defect. The rest of the run may take minutes, so its source line and fix come with it. */
 function describeFound(message: string, story: AppResult["findings"][number]["story"]): string {
-  const details = [story?.source?.place, story?.fix].filter(Boolean);
-  return [`Found: ${message}`, ...details].join("\n  ");
+  const { source, fix } = story ?? {};
+  return `Found: ${message}${source ? ` See ${source.place}.` : ""}${fix ? `\nFix: ${fix}` : ""}`;
 }
 
 /** Runs `harness app`, and stores the result. */

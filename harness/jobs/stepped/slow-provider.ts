@@ -104,7 +104,12 @@ async function withholdReply(prepared: PreparedJob, route: string, speed: number
     if (processes.crashes.length > 0 && speed !== SPEEDS.at(-1)) return NOT_REACHED;
     // A worker that has closed the connection cannot notice a late reply. For it, the reply is lost, which another row tests.
     if (!held.isOpen()) return { ...step, outcome: "safe" };
-    if (!isEndless) return { ...(await answerLate(prepared, route, reply.resolve, speed)), ...step };
+    if (!isEndless) {
+      await runWorkers(job, { isDone: hasEnded, mustWait: (now) => isRetrying(now) });
+      // On this clock, a longer timeout may have closed the abandoned call while its retry ran.
+      if (!held.isOpen()) return speed === SPEEDS.at(-1) ? { ...step, outcome: "safe" } : NOT_REACHED;
+      return { ...(await answerLate(prepared, route, reply.resolve, speed)), ...step };
+    }
     const clients = filterPidsWithTcpSockets(processes.listPids());
     if (clients.length !== 1 || !clients.every(hasOneTimerThread)) return UNSURE_OF_TIMERS;
     return { ...step, outcome: "never ends", timeline: readTimeline(prepared, speed) };
@@ -118,14 +123,10 @@ async function withholdReply(prepared: PreparedJob, route: string, speed: number
 const readTimeline = ({ job }: PreparedJob, speed: number) =>
   toStory(job.testbed.timeline.read("worker-1").map((entry) => ({ ...entry, atMs: entry.atMs * speed })));
 
-/**
- * Lets the retry run, and then answers the attempt that the worker has abandoned. Only a repeat is judged, because the fast clock may
- * cause any other harm.
- */
+/** Answers the attempt that the worker has abandoned. Only a repeat is judged, because the fast clock may cause any other harm. */
 async function answerLate(prepared: PreparedJob, route: string, answer: () => void, speed: number): Promise<CrashStep> {
   const { job, judge } = prepared;
   const { testbed, recording } = job;
-  await runWorkers(job, { mustWait: (now) => isRetrying(now) });
   testbed.deployment.traffic.addTimelineEntry(PROVIDER, "fault", "gets the late reply");
   answer();
   const { snapshot } = await runWorkers(job);
