@@ -10,7 +10,7 @@ import { enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
 async function run(uses: string, place: string | number = "", ...more: string[]) {
   const work = [...sent, "--start", `${enqueue} 10`, "--workers", "1", "--guarantee", "at-most-once"];
   const options = [
-    ...(typeof place === "number" ? ["--allow-port", String(place)] : []),
+    ...(/server|socket/.test(uses) ? ["--allow-port", String(place)] : []),
     "--only-faults",
     "redis-restart,reset-handshake",
     "--env",
