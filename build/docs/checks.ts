@@ -5,26 +5,30 @@ import { propertyDisplayName } from "../../reports/summary/properties.ts";
 import { definitions, page, sentence } from "./markdown.ts";
 
 export function checksPage(): string {
-  return page("Checks", "This page lists the findings that Holdfast can report, with the names used in results.", [
-    "## Locks",
-    "Findings are grouped by [property](verdicts.md#properties).",
-    ...lockCheckers.flatMap(({ property, classes }) => [
-      `### ${property}`,
+  return page(
+    "Checks",
+    "This page lists the findings that Holdfast can report, with the names used in results. A report adds the fix.",
+    [
+      "## Locks",
+      "Findings are grouped by [property](verdicts.md#properties).",
+      ...lockCheckers.flatMap(({ property, classes }) => [
+        `### ${property}`,
+        definitions(
+          Object.entries(classes).map(([tag, { title, why, suspicion }]) => [
+            tag,
+            `${sentence(suspicion ? `${title} (warning)` : title)} ${why}`,
+          ]),
+        ),
+      ]),
+      "## Replicas",
+      "The checks for [replicas](replicas.md) are called _oracles_. Oracles run in the order below, and the first one that fails names " +
+        "the finding. Oracles marked as sampled run in only some schedules, unless you pass `--oracles all`.",
       definitions(
-        Object.entries(classes).map(([tag, { title, why, fix, suspicion }]) => [
-          tag,
-          `${sentence(suspicion ? `${title} (warning)` : title)} ${why}${fix === undefined ? "" : ` Fix: ${fix}`}`,
+        ORACLES.map(({ name, summary, tier }) => [
+          name,
+          `${summary} (property: ${propertyDisplayName(propertyOfOracle(name))}${tier === "deep" ? "; sampled" : ""})`,
         ]),
       ),
-    ]),
-    "## Replicas",
-    "The checks for [replicas](replicas.md) are called _oracles_. Oracles run in the order below, and the first one that fails names " +
-      "the finding. Oracles marked as sampled run in only some schedules, unless you pass `--oracles all`.",
-    definitions(
-      ORACLES.map(({ name, summary, tier }) => [
-        name,
-        `${summary} (property: ${propertyDisplayName(propertyOfOracle(name))}${tier === "deep" ? "; sampled" : ""})`,
-      ]),
-    ),
-  ]);
+    ],
+  );
 }

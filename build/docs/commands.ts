@@ -19,13 +19,13 @@ export async function commandsPage(): Promise<string> {
     "Commands",
     "Each option can be a flag, an environment variable or a [configuration key](../configuration.md): `--job-time`, " +
       "`HARNESS_JOB_TIME` or `jobTime`. A row names only a variable that does not follow this rule. " +
-      "`harness COMMAND --help-all` prints the same options.",
+      "`harness COMMAND --help-all` prints the same options, with examples.",
     [common(), ...sections],
   );
 }
 
 function section(summary: string, command: Command, described: DescribedOptions): string {
-  const { name, note, positionals = [], options, examples } = command;
+  const { name, note, positionals = [], options } = command;
   const words = positionals.map(({ name: word, required, many }) =>
     required ? `${word}${many ? "..." : ""}` : `[${word}${many ? "..." : ""}]`,
   );
@@ -48,8 +48,6 @@ function section(summary: string, command: Command, described: DescribedOptions)
           ),
         ]),
     ...(own.length === 0 ? [] : [optionTable(own.map(optionRow).map((row) => referToFirst(row, name, described)))]),
-    "Examples:",
-    definitions(examples.map(({ command: example, does }) => [`harness ${example}`, does])),
     ...(name === "app" ? [modesSection()] : []),
   ].join("\n\n");
 }

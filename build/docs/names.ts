@@ -1,4 +1,3 @@
-import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { faultProfiles } from "../../harness/faults/profiles.ts";
 import { lockPresets } from "../../harness/lock/options.ts";
 import { topologies } from "../../harness/redis/topologies/shapes.ts";
@@ -32,7 +31,8 @@ export function namesPage(): string {
       section("Topologies", "--topology", topologies),
       section("Fault profiles", "--faults", faultProfiles),
       section("Presets", "--preset", lockPresets),
-      section("Matrix cases", "harness matrix --scenario", scenarioRegistry.map(describeCase)),
+      section("Matrix cases", "harness matrix --scenario", scenarioRegistry),
+      "`harness matrix --dry-run` also prints each case's faults, and what a correct lock must do.",
       section("Replicated data types", "--crdt", listDataTypes()),
       section(
         "Reporters",
@@ -42,15 +42,6 @@ export function namesPage(): string {
       simulatedRedisSection(),
     ],
   );
-}
-
-function describeCase({ name, summary, correctLock, reach, premises = [] }: Scenario): Entry {
-  const tolerated = premises.map((premise) => code(`${premise.check}: ${premise.class}`)).join(", ");
-  const conditions = reach.map((condition) => condition.name).join(", and ");
-  return {
-    name,
-    summary: `${summary}. Expected: ${correctLock}. The verdict is UNKNOWN unless ${conditions}${tolerated && `. A lock can pass this case despite these [findings](checks.md): ${tolerated}`}`,
-  };
 }
 
 const listDataTypes = (): Entry[] =>

@@ -15,6 +15,7 @@ const RUNS = {
   "a request that must take effect once": { options: "--schedules 60 --bail", violated: "exactly once" },
   "a cron job on several servers": { options: "--schedules 60 --bail", violated: "exactly once" },
   "a lock": { options: "--time 1ms", violated: "ownership" },
+  "a CRDT that you wrote": { options: "--schedules 60 --threads 1", violated: "own writes" },
   "an application that syncs": { options: "--schedules 60 --threads 1", violated: "convergence" },
 };
 
