@@ -101,9 +101,15 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 /** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? escapeAndTruncate(oracle, 60);
 
-/** 0 for a failure that needs no fault, 2 for a temporary revert, which loses no data, and 1 for all others. */
-const rankSeverity = (failure: ConvergeFailure): number =>
-  failure.about === TEMPORARY_REVERT ? 2 : Number(!failsWithoutFaults(failure));
+/**
+ * The lowest rank comes first: a failure that needs neither a fault nor concurrency, which may cause the others; one that needs no
+ * fault; all others; and a temporary revert, which loses no data.
+ */
+function rankSeverity(failure: ConvergeFailure): number {
+  if (failure.about === TEMPORARY_REVERT) return 3;
+  if (!failsWithoutFaults(failure)) return 2;
+  return failure.oracle === "LATER-WRITE-LOST" ? 0 : 1;
+}
 
 const worstFirst = (a: ConvergeFailure, b: ConvergeFailure): number => rankSeverity(a) - rankSeverity(b);
 
@@ -277,7 +283,7 @@ function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
     failures
       .filter((one) => one.oracle === oracle)
       .map(rankSeverity)
-      .sort()[0] ?? 1;
+      .sort()[0] ?? 2;
   const counts = Object.entries(failed).sort(
     ([a, some], [b, more]) => isLast(a) - isLast(b) || rankOracle(a) - rankOracle(b) || more - some,
   );
