@@ -74,7 +74,7 @@ export function explainRefusals(refusals: readonly Refusal[], cwd: string, { why
     const remedy =
       whyGuarded !== undefined && (action === "start" || action === "load")
         ? adviseOnNamespaces(whyGuarded)
-        : `To allow it, add ${findAllowingOption(refusal, shortenPath(dirname(target), cwd))}.`;
+        : `${action === "connect" ? "If that is a test server" : "To allow it"}, add ${findAllowingOption(refusal, shortenPath(dirname(target), cwd))}.`;
     return `${attempt}, which the sandbox blocked. ${remedy}`;
   });
 }
