@@ -58,7 +58,8 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, KNOWN_FINDINGS))
       expect(await bash(replay)).toMatchObject({ exitCode: 1, stdout: expect.stringContaining(LATE) });
       // There are three searches for the service, and two more if the release stored `defineReplicas` applications.
       expect(searches).toHaveLength(existsSync(join(cwd, REPLICAS)) ? 5 : 3);
-      for (const search of searches)
+      // The changelog's upgrade step removes the generators of earlier releases.
+      for (const search of searches.map((line) => line.replace(/ --generator [2-8]\b/, "")))
         expect(await bash(search, { HARNESS_DRY_RUN: "true" })).toMatchObject({ exitCode: 0 });
     });
   },
