@@ -108,10 +108,12 @@ describe.each(releases)("files stored by release %s", (release) => {
   });
 
   test.runIf(["23ceb799", "c265100a", "763a7a41"].includes(release))(
-    "replaying a virtual-time plan gives the same job and duplicate counts",
+    "replaying a virtual-time plan gives the same verdict, and loses the same jobs",
     async () => {
       const replayed = await resultOf("replay", "lock-virtual", "--virtual");
-      expect(counts(replayed)).toMatchObject(counts(json("lock-virtual/result.json")));
+      // The duplicates depend on the timing of the built-in queue, which repeats only within a release.
+      const summarize = ({ status, arms }) => [status, arms.map(({ name, jobs }) => [name, jobs.lost])];
+      expect(summarize(replayed)).toEqual(summarize(json("lock-virtual/result.json")));
     },
   );
 

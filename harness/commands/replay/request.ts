@@ -1,10 +1,12 @@
 import { relative, resolve } from "node:path";
 import { convergeOptions } from "../../converge/options.ts";
+import { parseReplayFile } from "../../converge/replay-file.ts";
 import { flag, integerParser, isSetByUser, option, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import { tryReadJsonFile } from "../../core/text-file.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
+import { readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -23,10 +25,12 @@ import { followMovedRun } from "../moved-run.ts";
 import { type CommandRequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
+import { isBuiltInSimulation } from "../simulation/find.ts";
 import { counterexamplePath, prepareSimulationReplay } from "../simulation/replay.ts";
+import { crdtOfCounterexample } from "../workloads.ts";
 import { prepareCounterexampleReplay } from "./counterexample.ts";
 import { describeDefectReplay, findDefectOfPlanFile, putReplayedDefectFirst } from "./defect.ts";
-import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
+import { isConvergePlan, namesUserModule, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
 
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
 const real = flag({
@@ -122,6 +126,29 @@ export async function prepareReplayRun(
     case "lock plan":
       return await lockPlanReplay(path, output, { ...values, redisBin }, cwd);
   }
+}
+
+/** Whether a replay loads the user's code. If the file cannot be read, the replay says why. */
+export function replaysUserCode(named: string | undefined, cwd: string): boolean {
+  return tryOr(() => {
+    const { kind, path } = findStored(named, cwd);
+    switch (kind) {
+      case "app plan":
+        return true;
+      case "simulation": {
+        const { name, app } = readCounterexample(path, cwd).simulation;
+        return app !== undefined || !isBuiltInSimulation(name);
+      }
+      case "replicas": {
+        const file = resolve(cwd, path);
+        return !isBuiltInWorkload(crdtOfCounterexample(parseReplayFile(readTextFile(file), path).crdt, file, cwd));
+      }
+      case "converge plan":
+        return !readConvergePlan(path).crdts.every(isBuiltInWorkload);
+      case "lock plan":
+        return namesUserModule(path);
+    }
+  }, true);
 }
 
 /** The options of `harness app` in a stored plan or counterexample. Undefined if it has none, or if the replay will reject the file. */

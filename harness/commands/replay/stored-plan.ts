@@ -8,6 +8,7 @@ import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
@@ -30,6 +31,12 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
   for (const { lock } of plan.arms) await loadLockAdapter({ ref: lock, options: lock.options }, servers.virtual);
   if (plan.load.kind === "open") await loadJobModule({ ref: plan.job, options: {} });
   return plan;
+}
+
+/** Whether a stored lock plan has a lock, job, queue or check of the user's. */
+export function namesUserModule(path: string): boolean {
+  const { arms, job, queue, checks = [] } = rebind(readStoredPlan(path, "lock", parseLockPlan));
+  return checks.length > 0 || ![job, queue, ...arms.map(({ lock }) => lock)].every(isBuiltInWorkload);
 }
 
 type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;

@@ -1,7 +1,8 @@
 // Decides whether a command runs the user's code, and what its options let that code reach.
 
 import { existsSync } from "node:fs";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
+import { z } from "zod";
 import {
   flagText,
   type OptionTable,
@@ -13,7 +14,10 @@ import { listFoldersAbove } from "../../core/env-files.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { PLAN_FILE } from "../../results/store.ts";
+import { kindOfPlan } from "../../results/stored-document.ts";
 import { currentSandbox } from "../../sandbox/current.ts";
 import { isWithin } from "../../sandbox/guard/files.ts";
 import { sandboxOptions } from "../../sandbox/options.ts";
@@ -56,21 +60,36 @@ function namesUserFile({ options: { texts, origins }, context }: CommandCall): b
   );
 }
 
+const checkedPlanSchema = z.object({ checks: z.array(z.string()).default([]), locks: z.array(z.string()).default([]) });
+
+/** `harness check` loads the checks of a lock plan, and the locks of a matrix. If the plan cannot be read, the command says why. */
+function rechecksUserCode({ options, positionals: [named], context: { cwd } }: CommandCall): boolean {
+  return tryOr(() => {
+    const folder = findRunFolder(named, { cwd, out: options.values.out as string });
+    const plan = tryReadJsonFile(join(folder, PLAN_FILE));
+    const { checks, locks } = checkedPlanSchema.parse(plan);
+    // For a run without a history, the command takes another one.
+    const hasHistory = ["lock", "matrix", "app"].includes(String(kindOfPlan(plan)));
+    return !hasHistory || checks.length > 0 || locks.some((text) => parseWorkloadText(text).isFile);
+  }, true);
+}
+
 const always = (): boolean => true;
 
 /**
  * The commands that run in a sandbox as a whole, each with the condition under which it loads the user's code. `scan`, `init` and
  * `accept` open a sandbox for one step, and `compare --run` starts the commands in this table.
  */
-const RUNS_USER_CODE: Readonly<Record<string, (call: CommandCall) => boolean>> = {
+const RUNS_USER_CODE: Readonly<Record<string, (call: CommandCall) => boolean | Promise<boolean>>> = {
   lock: namesUserFile,
   matrix: namesUserFile,
   converge: namesUserFile,
   explore: (call) =>
     namesUserFile(call) || call.storedApp !== undefined || !call.positionals.every(isBuiltInSimulation),
   app: always,
-  replay: always,
-  check: always,
+  replay: async ({ positionals: [named], context }) =>
+    (await import("../replay/request.ts")).replaysUserCode(named, context.cwd),
+  check: (call) => namesUserFile(call) || rechecksUserCode(call),
   worker: always,
   agent: always,
 };
@@ -80,7 +99,7 @@ const RUNS_USER_CODE: Readonly<Record<string, (call: CommandCall) => boolean>> =
  * @throws UsageError if a sandbox option would have no effect
  */
 export async function planCommandSandbox(call: CommandCall): Promise<SandboxedWork | undefined> {
-  const runsUserCode = RUNS_USER_CODE[call.name]?.(call);
+  const runsUserCode = await RUNS_USER_CODE[call.name]?.(call);
   if (runsUserCode === undefined) return undefined;
   if (!runsUserCode) {
     refuseTyped(call, Object.keys(sandboxOptions), "this run has none of your own code, so it has no sandbox");
