@@ -4,7 +4,7 @@ import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
+import { identifyProcess, isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import { childrenIn, startChildren } from "../support/daemons.ts";
 import { until } from "../support/run-harness.ts";
 import { shareCommand } from "../support/shared-command.ts";
