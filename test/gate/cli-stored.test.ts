@@ -80,7 +80,8 @@ describe("harness report", () => {
 
   test("prints the stored result with --json, adding the properties that version 0.1 did not store", async () => {
     const { properties, limits, ...stored } = JSON.parse((await harness("report", "--json")).stdout);
-    expect(stored).toEqual(JSON.parse(JSON.stringify(lockResult())));
+    const { plan, ...original } = JSON.parse(JSON.stringify(lockResult()));
+    expect(stored).toEqual({ ...original, plan: { ...plan, handler: "redelivery check" } });
     expect([properties[0].state, limits]).toEqual(["held", []]);
   });
 

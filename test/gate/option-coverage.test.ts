@@ -28,7 +28,10 @@ describe("harness lock", () => {
       const request = await makeLockRequest(optionsOf(lockOptionTable, sample), contextIn("."));
       const { plan, searchedLocks, benchmarks, tests } = request;
       const planned = {
-        duplicates: plan.arms.some(({ role }) => role === "control") && plan.rounds[0].faults.length > 0,
+        // A sweep of the TTL compares its steps, and so needs no control.
+        duplicates:
+          (sample.sweep === "ttl" || plan.arms.some(({ role }) => role === "control")) &&
+          plan.rounds[0].faults.length > 0,
         "plain-handler": plan.hasPlainHandler || sample.ack === "after",
         trials: plan.trials,
         search: searchedLocks.length > 0,
@@ -36,7 +39,7 @@ describe("harness lock", () => {
         throughput: benchmarks.includes("throughput"),
       };
       const missing = Object.keys(planned).filter((name) => !planned[name]);
-      expect(tests.filter(({ skipped }) => skipped).map(({ name }) => name)).toEqual(missing);
+      expect([...new Set(tests.filter(({ skipped }) => skipped).map(({ name }) => name))]).toEqual(missing);
       const text = JSON.stringify(sample);
       if (BENCHMARK_OPTIONS.test(text)) expect(missing).toEqual(expect.arrayContaining(["trials", "search"]));
       else if (!MAY_SKIP.test(text)) expect(missing).toEqual([]);

@@ -46,7 +46,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     faults: [["default", "harsh", "none", "redis-pause(at=1s, for=2s)"]],
     redis: [[REDIS]],
     toxiproxy: [["http://127.0.0.1:1"], { faults: "latency(base=1ms)" }],
-    allowFaultsOnExternal: [["true"], { redis: REDIS, faults: "redis-pause(at=1s, for=2s)" }],
+    allowFaultsOnExternal: [["true"], { redis: REDIS, faults: "redis-flush(at=1s)" }],
     allowSaturation: [["true"], { redis: REDIS }],
     remoteWorkers: [["1"]],
     joinHost: [["127.0.0.2"], REMOTE],

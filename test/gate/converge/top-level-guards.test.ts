@@ -142,7 +142,7 @@ test("a CRDT adapter that builds its default export at run time may use the allo
   expectRealIo(await harness(`replay harness-results/latest/counterexamples/${file} ${ALLOW}`));
   expect(await node("emitted.test.mjs")).toMatchObject({
     exitCode: 1,
-    output: expect.stringContaining("likes"),
+    output: expect.stringContaining("--allow-port"),
     connections,
     data: "mine",
   });
