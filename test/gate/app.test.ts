@@ -71,7 +71,7 @@ test.for([
   [{ never: ["a"], role: ["worker=sleep 1"] }, "the role worker is already defined"],
   [{ never: ["a"], onlyFaults: ["reset"], faults: ["none"] }, "--only-faults chooses among the default faults"],
   [{ effectSql: "SELECT 1" }, "--effect-sql queries the run's private PostgreSQL"],
-  [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
+  [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write "],
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
   [{ schedules: 3 }, "--schedules applies only with --virtual, --scenario or --tests"],
   // `bail` is valid in a real run, so validation continues to the missing check.

@@ -214,7 +214,9 @@ export class RemoteHosts {
       baseSeconds,
       onTrip: (trip) => this.ownTrips.push(trip),
     });
-    for (const { socket } of this.hosts) sendLine(socket, { type: "begin", baseSeconds } satisfies MessageToHost);
+    const { password } = servers.witnessNode;
+    for (const { socket } of this.hosts)
+      sendLine(socket, { type: "begin", baseSeconds, password } satisfies MessageToHost);
   }
 
   private readonly now = (): number => Number(process.hrtime.bigint() - this.startNs);

@@ -124,7 +124,7 @@ class JoinedRun {
         this.options.tell(`joined ${this.options.host}:${this.options.port}`);
         break;
       case "begin":
-        void this.alignClock(message.baseSeconds).catch((error) => this.completion.reject(error as Error));
+        void this.alignClock(message).catch((error) => this.completion.reject(error as Error));
         break;
       case "start":
         this.starts.set(
@@ -144,10 +144,10 @@ class JoinedRun {
     }
   }
 
-  private async alignClock(baseSeconds: number): Promise<void> {
+  private async alignClock({ baseSeconds, password }: Extract<MessageToHost, { type: "begin" }>): Promise<void> {
     const { port } = await this.tunnel(0, "witness");
     this.effectLogClock = startRedisClockSampler(
-      { host: "127.0.0.1", port, db: 0 },
+      { host: "127.0.0.1", port, db: 0, ...(password && { password }) },
       { now: this.clock.now, baseSeconds, onTrip: (trip) => this.send({ type: "clock", ...trip }) },
     );
   }

@@ -52,9 +52,9 @@ export const messageToHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("welcome") }),
   /**
    * Tells a remote host that the servers are running, so that it starts aligning its clock with the shared Redis clock. Times are
-   * relative to the Unix time `baseSeconds`.
+   * relative to the Unix time `baseSeconds`. `password` is that server's.
    */
-  z.object({ type: z.literal("begin"), baseSeconds: z.int() }),
+  z.object({ type: z.literal("begin"), baseSeconds: z.int(), password: z.string().optional() }),
   /**
    * The host starts a worker process, and calls `load` in it. Times in the journal count from `zeroNs` on the host's
    * clock. `modules` has the hashes of the user's modules, by path.
