@@ -192,7 +192,7 @@ describe("a defect that was found in virtual time", () => {
   });
 });
 
-test("a lock that renews its own short TTL is not blamed for a worker pause that exceeds it", () => {
+test("a renewing lock fails if its own TTL is shorter than a measured pause", () => {
   const stop = { name: "worker-stop", target: "worker:1", effects: { worker: "stopped" } };
   const renewing = [
     command(11, "SET k1 t1 NX PX 600"),
@@ -205,10 +205,7 @@ test("a lock that renews its own short TTL is not blamed for a worker pause that
   const own = ready(0, 1, { renewal: "auto", lease: "own" });
   const { findings } = judge([own, ...renewing], { round: 1 });
   expect(findings[0]).toMatchObject({ check: "exclusion", class: "expired hold" });
-  const blamed = ["exclusion", "duplicates", "late effects"];
-  expect(findings.filter(({ check, inherent }) => blamed.includes(check) && !inherent)).toEqual([]);
-  const withoutStop = [own, ...renewing.filter(({ op }) => op !== "fault")];
-  expect(judge(withoutStop, { round: 1 }).findings.some(({ inherent }) => !inherent)).toBe(true);
+  expect(findings[0].inherent).toBeFalsy();
 });
 
 test("a queue's built-in lock is checked against the queue's lease instead of --ttl", () => {
