@@ -16,10 +16,12 @@ function storedRun(result) {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-accept-"));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
   writeFileSync(join(cwd, RESULT_FILE), JSON.stringify(result));
+  // The tests replace the search in this process.
+  const call = { name: "accept", options: { values: { sandbox: false }, origins: {} }, context: { cwd } };
   return {
     cwd,
     accept: (more = {}) =>
-      acceptFindingsOfRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, ...more }, {
+      acceptFindingsOfRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, call, ...more }, {
         cwd,
         progress: { note() {}, end() {} },
       } as never),
