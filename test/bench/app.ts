@@ -50,7 +50,7 @@ const compare = (status: string, virtualS: number, realS: number, atLeast: numbe
 export const redelivery: Benchmark = {
   name: "redeliver",
   method:
-    "Wall time, including startup. A BullMQ job that checks and then writes rows under a lock, which passes. The peer is the whole real run of that job, with one trial at a time. Memory is the total RSS, without the workers and the servers",
+    "Wall time, including startup. A BullMQ job that claims a row and writes another in one transaction, which passes. The peer is the whole real run of that job, with one trial at a time. Memory is the total RSS, without the workers and the servers",
   async run() {
     const job = [
       "--listen",
@@ -62,7 +62,7 @@ export const redelivery: Benchmark = {
       "--env",
       "QUEUE=bullmq",
       "--env",
-      "STYLE=lock-and-check",
+      "STYLE=claim",
     ];
     const start = (...flags: string[]) =>
       harness(resolve("test/fixtures/jobs"), ["app", ...job, ...flags, "--", "node", "depot.mjs"]);

@@ -104,6 +104,7 @@ export const recording: Benchmark = {
       const run = await harness(project, [
         "app",
         ...flags,
+        ...["--allow-write", "."],
         "--postgres",
         "schema.sql",
         "--tests",

@@ -112,6 +112,7 @@ export const recordingGitea: Benchmark = {
     const ownS = Number(readFileSync(file, "utf8"));
     // The short `--time` ends the search before a finding could cause the tests to run again.
     const flags = ["--workers", "1", "--postgres", "empty", "--time", "1s", "--tests", tests];
+    flags.push("--allow-write", resolve("harness-results/bench"));
     const { result } = await harness(PROGRAMS, ["app", ...flags, "--", `sh gitea.sh ${gitea}`]);
     if (!result.routes) throw new Error(`The tests were not recorded: ${JSON.stringify(result)}`);
     return [compare("its tests, recorded", Number(readFileSync(file, "utf8")), "without Holdfast", ownS, "s", 1.5)];
