@@ -60,11 +60,8 @@ export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: Co
   )) {
     if (!found.some(({ subject }) => subject === search.simulation)) continue;
     const known = [...entries, ...tested.found].filter(({ subject }) => subject === search.simulation);
-    const more = await searchOn(
-      { result: search, known, folder: join(request.folder, search.folder), timeMs: request.timeMs },
-      request,
-      io,
-    );
+    const { simulation } = readCounterexample(join(request.folder, search.folder, COUNTEREXAMPLE_FILE), io.cwd);
+    const more = await searchOn({ result: search, known, simulation, timeMs: request.timeMs }, request, io);
     found.push(...(isSingle ? selectSameDefect(more, defects[0]!, listDefects(result)) : more));
   }
   const added = toKnownFindingEntries(redactSecretsIn(found).filter((one) => !matchesKnownFinding(entries, one)));
@@ -109,7 +106,6 @@ async function searchOn(
   { call }: AcceptFindingsRequest,
   io: CommandIo,
 ): Promise<IdentifiedFinding[]> {
-  const storedApp = readCounterexample(join(task.folder, COUNTEREXAMPLE_FILE), io.cwd).simulation.app;
-  const work = planSandbox({ ...call, storedApp });
+  const work = planSandbox({ ...call, storedApp: task.simulation.app });
   return work ? await runInSandbox("harness/commands/known/entry.js", task, work, io) : await searchFurther(task, io);
 }

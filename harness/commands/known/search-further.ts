@@ -1,4 +1,3 @@
-import { join } from "node:path";
 import { escapeAndTruncate } from "../../../reports/format.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
@@ -6,14 +5,13 @@ import type { IdentifiedFinding } from "../../results/tested.ts";
 import { type FindingKey, pickFindingKey } from "../../verdict/finding-key.ts";
 import type { CommandIo } from "../io.ts";
 import { toSearchProgressState } from "../search-progress.ts";
-import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
+import type { NamedSimulation } from "../simulation/find.ts";
 import { searchVirtually } from "../simulation/search.ts";
 
 export interface FurtherSearch {
   result: SimulationResult;
   known: readonly FindingKey[];
-  /** The folder with the search's counterexample. */
-  folder: string;
+  simulation: NamedSimulation;
   timeMs: number | undefined;
 }
 
@@ -21,11 +19,10 @@ const DEFAULT_TIME_MS = 20_000;
 
 /** Repeats a search without stopping at the first violation, to collect all findings. One defect often appears under several faults. */
 export async function searchFurther(
-  { result, known, folder, timeMs }: FurtherSearch,
+  { result, known, simulation, timeMs }: FurtherSearch,
   io: CommandIo,
 ): Promise<IdentifiedFinding[]> {
   const { simulation: subject, seed, search } = result;
-  const { simulation } = readCounterexample(join(folder, COUNTEREXAMPLE_FILE), io.cwd);
   const schedules = timeMs === undefined ? search?.schedules : undefined;
   const supervisor = await startSupervisor({ runId: `accept-${process.pid}-${Date.now().toString(36)}` });
   const startedMs = performance.now();
