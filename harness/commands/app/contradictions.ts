@@ -88,7 +88,7 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
       !effects &&
         mode.work === "jobs" &&
         !stepsThroughJob &&
-        !findsOwnEffects(plan) &&
+        !findsOwnEffects(plan, values) &&
         values.guarantee !== "exactly-once",
       `--guarantee needs a way to see which jobs were done. ${advise(EFFECT_OPTIONS, "guarantee")}`,
     ],
@@ -101,9 +101,9 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
   requireProperty(values, plan, mode);
 }
 
-/** Whether the run has stubs, and jobs whose calls it can observe there. */
-const findsOwnEffects = ({ hasStubs, work }: AppPlan): boolean =>
-  hasStubs === true && (work.from === "bullmq" || "command" in work);
+/** Whether the run has stubs, and jobs whose calls it can observe there. The first job, which shows them, needs a private Redis. */
+const findsOwnEffects = ({ hasStubs, work }: AppPlan, { redis }: AppOptionValues): boolean =>
+  hasStubs === true && !redis && (work.from === "bullmq" || "command" in work);
 
 /** Thrown if a run has neither a check nor jobs whose effects it can find by itself. */
 export class NothingToCheckError extends UsageError {}
@@ -111,7 +111,7 @@ export class NothingToCheckError extends UsageError {}
 function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  if (plan.workerFaults || findsOwnEffects(plan)) return;
+  if (plan.workerFaults || findsOwnEffects(plan, values)) return;
   const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
   if (misplaced)
     throw new UsageError(

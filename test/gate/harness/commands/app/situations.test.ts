@@ -68,3 +68,7 @@ test("a check keeps the private network, and adds the outages", async () => {
   expect([network, stepped]).toEqual(["private", expect.arrayContaining(["redeliver", "worker-kill"])]);
   expect(timed).toEqual(expect.arrayContaining(["redis-restart", "worker-stop"]));
 });
+
+test("jobs on the user's Redis need an effect option", async () => {
+  await expect(plan({ bullmq: "q", redis: "redis://127.0.0.1:1" })).rejects.toThrow("--effect");
+});
