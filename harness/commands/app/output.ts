@@ -32,7 +32,7 @@ function moveOutput(folder: string, subfolder: string): string | undefined {
 
 const MAX_NAMED_FILES = 3;
 
-/** Names the project's files that the program has changed in the sandbox, as a test that was left out. A repeated job may corrupt them. */
+/** Names the project's files that the program has changed in the sandbox, as not tested. A repeated job may corrupt them. */
 export function describeUncomparedFiles({ effects }: AppPlan, cwd: string): string[] {
   const observed = effects?.in === "file" ? relative(cwd, effects.path) : undefined;
   const files = listChangedFiles(cwd).filter((file) => file !== observed);
