@@ -3,7 +3,6 @@ import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { z } from "zod";
 import { messageOf } from "../errors.ts";
 import { isAlive, listProcessesOfRun, type ProcessIdentity, signalProcess } from "./process-identity.ts";
 
@@ -133,39 +132,30 @@ export function updateCleanupRegistry(register: Register, order: Exclude<Supervi
   }
 }
 
-/** The messages to the supervisor process, sent as JSON lines on its standard input. */
-export const supervisorRequestSchema = z.discriminatedUnion("type", [
-  z.object({ type: z.literal("own"), pid: z.int().positive(), startTime: z.string() }),
-  z.object({ type: z.literal("disown"), pid: z.int().positive() }),
-  z.object({ type: z.literal("own-folder"), path: z.string() }),
-  z.object({ type: z.literal("disown-folder"), path: z.string() }),
-  z.object({ type: z.literal("own-command"), command: z.array(z.string()).min(1) }),
-  z.object({ type: z.literal("disown-command"), command: z.array(z.string()).min(1) }),
+/**
+ * The messages to the supervisor process, sent as JSON lines on its standard input. They have no schema, because only Holdfast writes
+ * them, and loading zod would triple the supervisor's start-up time.
+ */
+export type SupervisorRequest =
+  | ({ type: "own" } & ProcessIdentity)
+  | { type: "disown"; pid: number }
+  | { type: "own-folder" | "disown-folder"; path: string }
+  | { type: "own-command" | "disown-command"; command: readonly string[] }
   /** A clean shutdown. If the pipe closes without this message, the main process was killed. */
-  z.object({ type: z.literal("close") }),
-]);
-
-export type SupervisorRequest = z.infer<typeof supervisorRequestSchema>;
+  | { type: "close" };
 
 /** The leftover processes and folders that the supervisor removed, and any cleanup failures. */
-const cleanupReportSchema = z.object({
+export interface CleanupReport {
   /** Processes that had to be killed. */
-  killed: z.array(z.int()),
+  killed: number[];
   /** Folders that had to be removed. */
-  removed: z.array(z.string()),
+  removed: string[];
   /** One sentence for each thing that could not be cleaned up. */
-  failed: z.array(z.string()),
-});
-
-export type CleanupReport = z.infer<typeof cleanupReportSchema>;
+  failed: string[];
+}
 
 /** The answers of a supervisor. Each is a line of JSON on its standard output. */
-export const supervisorReplySchema = z.discriminatedUnion("type", [
-  z.object({ type: z.literal("ready") }),
-  z.object({ type: z.literal("cleaned"), report: cleanupReportSchema }),
-]);
-
-export type SupervisorReply = z.infer<typeof supervisorReplySchema>;
+export type SupervisorReply = { type: "ready" } | { type: "cleaned"; report: CleanupReport };
 
 export function serializeSupervisorMessage(message: SupervisorRequest | SupervisorReply): string {
   return `${JSON.stringify(message)}\n`;

@@ -5,8 +5,8 @@ import {
   createCleanupSystem,
   emptyCleanupRegistry,
   type SupervisorReply,
+  type SupervisorRequest,
   serializeSupervisorMessage,
-  supervisorRequestSchema,
   updateCleanupRegistry,
 } from "./cleanup.ts";
 
@@ -27,7 +27,7 @@ const register = emptyCleanupRegistry();
 let orderly = false;
 for await (const line of createInterface({ input: process.stdin })) {
   // Skip invalid lines: the main process may have been killed in the middle of a write.
-  const order = supervisorRequestSchema.safeParse(tryParseJson(line)).data;
+  const order = tryParseJson(line) as SupervisorRequest | undefined;
   if (order?.type === "close") orderly = true;
   else if (order) updateCleanupRegistry(register, order);
 }

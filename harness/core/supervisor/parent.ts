@@ -8,7 +8,16 @@ import type { ExecaMethod, Options, ResultPromise } from "execa";
 import { UnavailableError } from "../errors.ts";
 import { resolveDistFile } from "../folders.ts";
 import { awaitWithTimeout } from "../waiting.ts";
-import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
+import {
+  type CleanupReport,
+  cleanUp,
+  createCleanupSystem,
+  emptyCleanupRegistry,
+  type SupervisorReply,
+  type SupervisorRequest,
+  serializeSupervisorMessage,
+  updateCleanupRegistry,
+} from "./cleanup.ts";
 import { identifyProcess, listUserProcesses, RUN_ID_VARIABLE, signalProcess } from "./process-identity.ts";
 
 /**
@@ -54,15 +63,6 @@ const CLOSE_TIMEOUT_MS = 60_000;
  * @param options.runId must be unique among the runs on this machine
  */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
-  // Import the message schemas lazily, because `testRedis` loads this file but starts no supervisor.
-  const {
-    cleanUp,
-    emptyCleanupRegistry,
-    supervisorReplySchema,
-    createCleanupSystem,
-    serializeSupervisorMessage,
-    updateCleanupRegistry,
-  } = await import("./cleanup.ts");
   const { runId, entry = resolveDistFile("harness/core/supervisor/entry.js") } = options;
   // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
@@ -79,7 +79,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   });
   const ready = new Promise<void>((resolve) => {
     createInterface({ input: child.stdout }).on("line", (line) => {
-      const notice = supervisorReplySchema.parse(JSON.parse(line));
+      const notice = JSON.parse(line) as SupervisorReply;
       if (notice.type === "ready") resolve();
       else report = notice.report;
     });
