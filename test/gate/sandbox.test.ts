@@ -121,6 +121,17 @@ describe("without namespaces", () => {
     const { exitCode, said } = await serve(cwd, [], forbidNamespaces());
     expect([exitCode, said]).toEqual([64, expect.stringContaining("add --allow-write logs.")]);
   });
+
+  test.runIf(process.getBuiltinModule("node:sqlite"))("node:sqlite cannot change a database file", async () => {
+    const setup = `const { DatabaseSync } = await import("node:sqlite");
+      new DatabaseSync(":memory:").exec("CREATE TABLE cache (id)");
+      new DatabaseSync("data/shop.db", { readOnly: true });
+      new DatabaseSync("data/shop.db").exec("CREATE TABLE orders (id)");`;
+    const cwd = project({ ...serviceAfter(setup), "data/shop.db": "" });
+    const { exitCode, said } = await serve(cwd, [], forbidNamespaces());
+    expect([exitCode, readFileSync(join(cwd, "data/shop.db"), "utf8")]).toEqual([64, ""]);
+    expect(said).toMatch(/server.mjs:6 tried to change data.shop.db.*add --allow-write data\./);
+  });
 });
 
 test("a sandbox option is refused if no code of the user runs", async () => {

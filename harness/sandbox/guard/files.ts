@@ -1,4 +1,4 @@
-// Refuses changes to the user's files. It covers `node:fs`; `processes.ts` refuses the code that could bypass it.
+// Refuses changes to the user's files. It covers `node:fs` and `node:sqlite`; `processes.ts` refuses the code that could bypass it.
 import fs from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -83,4 +83,27 @@ export function guardFiles(settings: SandboxSettings): void {
       throw error;
     });
   }
+
+  const sqlite = loadSqlite();
+  if (!sqlite) return;
+  const findDatabaseRefusal = (path: unknown) =>
+    path === "" || path === ":memory:" ? undefined : findRefusal("writeFile", [path]);
+  sqlite.DatabaseSync = new Proxy(sqlite.DatabaseSync, {
+    construct(Database, args: [unknown, { readOnly?: boolean }?], subclass) {
+      const refusal = args[1]?.readOnly ? undefined : findDatabaseRefusal(args[0]);
+      if (refusal) throw refusal;
+      return Reflect.construct(Database, args, subclass);
+    },
+  });
+  guard(sqlite, "backup", "copyFile", (error) => Promise.reject(error));
+}
+
+/** `node:sqlite` writes files without `node:fs`. Undefined before Node 22. */
+function loadSqlite(): { DatabaseSync: new (...args: unknown[]) => object } | undefined {
+  // Without this, every process would print that the module is experimental.
+  const { emitWarning } = process;
+  process.emitWarning = () => {};
+  const sqlite = process.getBuiltinModule("node:sqlite");
+  process.emitWarning = emitWarning;
+  return sqlite as ReturnType<typeof loadSqlite>;
 }
