@@ -79,9 +79,13 @@ export interface Ended {
 }
 
 /** Starts a process that runs a package's CLI in the folder `cwd`. Calls to it must be sequential. */
-export function openCommand(root: string, cwd: string) {
+export function openCommand(root: string, cwd: string, env = {}) {
   const entry = join(root, "dist/harness/cli/bin.js");
-  const child = fork(fileURLToPath(new URL("command-loop.mjs", import.meta.url)), [entry], { cwd, execArgv: [] });
+  const child = fork(fileURLToPath(new URL("command-loop.mjs", import.meta.url)), [entry], {
+    cwd,
+    env: { ...process.env, ...env },
+    execArgv: [],
+  });
   const closed = once(child, "exit");
   return {
     async run(...args: string[]): Promise<Ended> {
@@ -96,14 +100,22 @@ export function openCommand(root: string, cwd: string) {
   };
 }
 
+/**
+ * The variables for the hundreds of short replays of a release's own programs, where a sandbox for each would take most of the time.
+ * Two releases, which together have every kind of file, get the default, and show that the sandbox does not change a replay.
+ */
+export const variablesOf = (release: string) =>
+  ["763a7a41", LATEST_RELEASE].includes(release) ? {} : { HARNESS_SANDBOX: "false" };
+
 /** Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test that passed. */
-export async function failuresOfTests(cwd: string, files: readonly string[]) {
+export async function failuresOfTests(cwd: string, files: readonly string[], env = {}) {
   const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
   const config = fileURLToPath(new URL("linked-package.config.mjs", import.meta.url));
   const options = ["--maxWorkers", "1", "--no-isolate", "--reporter", "json", "--outputFile", "tests.json"];
   // The oldest emitted tests set no timeout, and vitest's default of 5 s could fail them on a busy machine.
   await execa("node", [vitest, "run", "--config", config, "--testTimeout", "120000", ...options, ...files], {
     cwd,
+    env,
     reject: false,
   });
   const report: { testResults: { name: string; assertionResults: { failureMessages: string[] }[] }[] } = JSON.parse(

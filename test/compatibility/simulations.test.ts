@@ -2,7 +2,16 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { RECONNECT_MS } from "../../harness/jobs/trial/recovery-bound.ts";
-import { differingRows, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
+import {
+  differingRows,
+  failuresOfTests,
+  openCommand,
+  releases,
+  SIMULATED,
+  thisPackage,
+  unpack,
+  variablesOf,
+} from "./package.ts";
 
 /**
  * The stable part of a failure message. It omits the diff that Node appends to assertions, which varies by version, and the wait
@@ -28,7 +37,7 @@ afterAll(() => {
 describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
   "simulation counterexamples stored by release $release",
   ({ release, cwd }) => {
-    const command = openCommand(thisPackage, cwd);
+    const command = openCommand(thisPackage, cwd, variablesOf(release));
     afterAll(() => command.close());
     const names = readdirSync(join(cwd, SIMULATED)).filter((name) => runsHere(release, name));
     const runs = names.map((name) => {
@@ -64,7 +73,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
         cpSync(join(folder, emitted), join(cwd, file));
         return file;
       });
-      const failures = await failuresOfTests(cwd, files);
+      const failures = await failuresOfTests(cwd, files, variablesOf(release));
       for (const [index, { name, message }] of kinds.entries()) {
         // Long messages are line-wrapped, so whitespace is normalised before the comparison.
         const unwrapped = failures[files[index]].map((failure) => failure?.replaceAll(/\s+/g, " "));

@@ -13,6 +13,7 @@ import {
   SIMULATED,
   thisPackage,
   unpack,
+  variablesOf,
   WARM,
 } from "./package.ts";
 
@@ -24,7 +25,7 @@ describe.each(releases)("files stored by release %s", (release) => {
   let command: ReturnType<typeof openCommand>;
   beforeAll(async () => {
     cwd = await unpack(release);
-    command = openCommand(thisPackage, cwd);
+    command = openCommand(thisPackage, cwd, variablesOf(release));
   });
   afterAll(async () => {
     await command.close();
