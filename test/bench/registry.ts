@@ -29,7 +29,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
-import { crashVerdicts, workerKill, workerTest } from "./worker-kill.ts";
+import { crashVerdicts, workerKill, workerTests } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -43,7 +43,7 @@ export const benchmarks: readonly Benchmark[] = [
   app,
   realRun,
   workerKill,
-  workerTest,
+  ...workerTests,
   crashVerdicts,
   redelivery,
   convergeRunner,

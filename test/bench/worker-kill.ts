@@ -1,8 +1,7 @@
 import { match, ok } from "node:assert";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { rmSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { execa } from "execa";
-import { cacheFolder } from "../../harness/core/folders.ts";
 import { freePort } from "../../harness/core/ports.ts";
 import { prepareFaketime } from "../../harness/redis/faketime.ts";
 import { findRedis } from "../../harness/redis/find.ts";
@@ -123,61 +122,31 @@ export const workerKill: Benchmark = {
   },
 };
 
-/** Runs the worker test of one build, and counts the starts of its workers. */
-async function runWorkerTest(status: string, worker: readonly string[], startMs = 0, clone = ".") {
-  // The sandbox keeps only what is written to the cache.
-  const folder = mkdtempSync(join(cacheFolder(), "starts-"));
-  const file = join(folder, "starts");
-  const variables = ["--env", `STARTS_FILE=${file}`, "--env", `START_MS=${startMs}`];
-  const command = ["node", "--import", "./note-start.mjs", ...worker];
-  try {
-    const { result, seconds } = await harness(
-      cwd,
-      ["app", "--bullmq", "receipts", ...variables, "--", ...command],
-      0,
-      clone,
-    );
-    ok(result.status === status, result.statusReason);
-    return { seconds, starts: readFileSync(file, "utf8").length };
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
-}
+const RETRIED_RECEIPTS = ["--bullmq", "receipts", "--job-options", '{"attempts":5,"backoff":1000}'];
+const WORKERS = [
+  ["example", 1, [...RETRIED_RECEIPTS, "--", "node", resolve("examples/queue-worker/worker.fixed.js")]],
+  [
+    "five polling queues",
+    0.5,
+    ["--postgres", "empty", "--start", "node polling-queues.mjs {id}", "--", "node polling-queues.mjs"],
+  ],
+  ["follow-up job", 0.5, [...RETRIED_RECEIPTS, "--", "node follow-up.mjs"]],
+] as const;
 
-export const workerTest: Benchmark = {
-  name: "worker-test",
-  method:
-    "Wall time and worker starts of the whole worker test, against the built clone of 3fa313df in HOLDFAST_BENCH_BASE, which has fewer situations",
-  installsPackages: true,
-  findMissing: crashVerdicts.findMissing,
-  async run() {
-    const example = [resolve("examples/queue-worker/worker.fixed.js")];
-    const subjects = [
-      ["the example's fix", "passed", example, 0, 0.6],
-      ["a worker that needs 5 s to start", "passed", example, 5_000, 0.5],
-      ["a job that is marked as done before its work", "failed", ["receipt-variants.mjs", "marks-first"], 0, 0.5],
-    ] as const;
-    const figures: Figure[] = [];
-    let exampleSeconds: number | undefined;
-    for (const [name, status, worker, startMs, atMost] of subjects) {
-      const own = await runWorkerTest(status, worker, startMs);
-      const base = await runWorkerTest(status, worker, startMs, BASE);
-      exampleSeconds ??= own.seconds;
-      figures.push(
-        { ...compare(name, own.seconds, "base", base.seconds, "s", atMost), isPeerEarlierBuild: true },
-        {
-          ...compare(`worker starts for ${name}`, own.starts, "base", base.starts, "starts", 1),
-          isPeerEarlierBuild: true,
-        },
-      );
-    }
-    for (const [name, variant] of [
-      ["a worker with a stalledInterval of 2 s", "frequent-checks"],
-      ["a job whose follow-up job is delayed by 2 s", "follow-up"],
-    ] as const) {
-      const { seconds } = await runWorkerTest("passed", ["receipt-variants.mjs", variant]);
-      figures.push(compare(name, seconds, "the example's fix", exampleSeconds!, "s", 2));
-    }
-    return figures;
-  },
-};
+export const workerTests = WORKERS.map(
+  ([name, atMost, args]): Benchmark => ({
+    name: `worker-test: ${name}`,
+    method:
+      "Wall time of the whole worker test, against the built clone of 083a43b9c in HOLDFAST_BENCH_BASE, which has fewer situations",
+    installsPackages: true,
+    findMissing: crashVerdicts.findMissing,
+    async run() {
+      const own = await harness(cwd, ["app", ...args]);
+      ok(own.result.status === "passed", own.result.statusReason);
+      // The earlier build is stopped once the goal is met with room to spare. The ratio is then an upper bound.
+      const base = await harness(cwd, ["app", ...args], Math.ceil((1.25 * own.seconds) / atMost), BASE);
+      const peer = base.result ? `base, ${base.result.status}` : "base, stopped without a verdict";
+      return [{ ...compare(name, own.seconds, peer, base.seconds, "s", atMost), isPeerEarlierBuild: true }];
+    },
+  }),
+);

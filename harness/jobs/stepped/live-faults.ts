@@ -232,6 +232,8 @@ class FaultyProvider {
   wasInUse = false;
   private refusals = 0;
   private isHealed = false;
+  /** How much of the outage has passed in backoffs that were skipped, and when the last of them would have ended. */
+  private skipped = { ms: 0, untilMs: 0 };
   private start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
 
   constructor(job: TimedJob, planned: CallFault) {
@@ -239,15 +241,21 @@ class FaultyProvider {
     this.planned = planned;
   }
 
+  /** The skipped time counts only once the job's next call shows that its worker has not waited anyway. */
+  noteSkip(ms: number): void {
+    this.skipped.untilMs = performance.now() + ms;
+  }
+
   async answer(call: OutsideEffect): Promise<ProviderFault | undefined> {
     const { index, lasts, minMs = 0, isStillRunning = false, fault: first } = this.planned;
+    this.skipped = { ms: this.skipped.ms + Math.max(0, this.skipped.untilMs - performance.now()), untilMs: 0 };
     const isFirst = !this.hit && this.acceptedCalls === index;
     if (isFirst) this.hit = call;
     const isSame = isFirst || (this.hit !== undefined && isSameRoute(this.hit.identity, call.identity));
     const isRetry = isSame && (await this.isInAttempt()) && !isFirst;
     this.wasRetriedInAttempt ||= isRetry;
     const refusal = first === "lost reply" ? "error" : first;
-    const isDown = isSame && performance.now() < this.start!.atMs + minMs;
+    const isDown = isSame && performance.now() + this.skipped.ms < this.start!.atMs + minMs;
     const isInUse = isStillRunning && isSame && !isFirst && !this.wasInUse && isCopy(call, this.hit!);
     this.wasInUse ||= isInUse;
     const fault = isFirst ? first : isInUse ? "key in use" : isDown || (isRetry && lasts) ? refusal : undefined;
@@ -299,7 +307,9 @@ async function failCall(
       ? testbed.isRunningJob(now) || isRetrying(now)
       : provider.acceptedCalls < neededCalls && !isScheduled(now);
   const mustWait = (now: Snapshot) => mayRetry(now) && performance.now() < provider.lastFaultMs + OWN_RETRY_WAIT_MS;
-  if (hit) await runWorkers(job, { mustWait });
+  // Only a pass counts on reused workers, so a failure is always seen with the real backoff.
+  const onSkip = staging.isReused ? (ms: number) => provider.noteSkip(ms) : undefined;
+  if (hit) await runWorkers(job, { mustWait, onSkip });
   testbed.onCall = undefined;
   if (!hit) return NOT_REACHED;
   const faulted = {

@@ -62,6 +62,7 @@ export async function* stepWorkers(
   const measureIdleMs = testbed.createIdleMeter();
   const limitMs = DEQUEUE_TIMEOUT_MS + idleLimitMs * recording.states.length;
   for (let [idleMs, before] = [0, from]; idleMs < limitMs; idleMs += await measureIdleMs(5)) {
+    if (!testbed.isRunningJob(before)) testbed.deployment.waits.offerReadyJobs(before);
     const { command, effects } = await passCommands();
     const isUnchanged = command === undefined && effects.length <= before.effects.length && !testbed.hasEffectsInData;
     const snapshot = isUnchanged ? before : await testbed.takeSnapshot();

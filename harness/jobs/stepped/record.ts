@@ -100,6 +100,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     idleMs += await measureIdleMs(10);
     const knownEffects = recorder.latest.effects.length;
     const before = recorder.latest;
+    if (!testbed.isRunningJob(before)) deployment.waits.offerReadyJobs(before);
     const step = await passCommands();
     recorder.noteEffects(step.effects);
     const hasNewState = recorder.noteData(

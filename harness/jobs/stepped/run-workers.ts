@@ -1,7 +1,7 @@
 // Lets the workers run freely, and watches the data until they have nothing left to do.
 import { keyPattern } from "../../redis/commands.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
-import { hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
+import { hasFailedAttempt, hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
 import type { JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -44,10 +44,13 @@ export async function runWorkers(
     patience?: number;
     isDone?(now: Snapshot): boolean;
     mustWait?(now: Snapshot): boolean;
+    /** If given, a failed job's backoff may be skipped. Receives the time that was. */
+    onSkip?: ((ms: number) => void) | undefined;
   } = {},
 ): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number; longestRestMs: number }> {
   const { testbed, recording } = job;
-  const { patience = 1, isDone, mustWait } = until;
+  const { patience = 1, isDone, mustWait, onSkip } = until;
+  const { waits } = testbed.deployment;
   const isKnown = usesKnownQueue(recording);
   /** The idle limit while a known queue shows that more is to come. */
   function findBusyLimitMs(now: Snapshot): number | undefined {
@@ -57,13 +60,24 @@ export async function runWorkers(
     if (hasWaitingJob(recording, now)) return job.idleLimitMs + POLL_ALLOWANCE_MS;
     return isStarting ? job.idleLimitMs : undefined;
   }
-  const findIdleLimitMs = (now: Snapshot) => until.idleLimitMs ?? patience * (findBusyLimitMs(now) ?? job.restLimitMs);
+  /** The first run has shown how long a completed job can still be busy. After a provider's fault that failed no attempt, it may retry on its own. */
+  function findRestLimitMs(now: Snapshot): number {
+    const isAsRecorded = isCompleted(recording, now) && (!testbed.onCall || hasFailedAttempt(recording, now));
+    const knownMs = patience === 1 && isAsRecorded ? testbed.job?.idleMs : undefined;
+    return Math.min(job.restLimitMs, knownMs ?? job.restLimitMs);
+  }
+  const findIdleLimitMs = (now: Snapshot) =>
+    until.idleLimitMs ?? patience * (findBusyLimitMs(now) ?? findRestLimitMs(now));
   const startMs = performance.now();
   const measureIdleMs = testbed.createIdleMeter();
   const countChange = createCounter();
   let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
   let snapshot = await testbed.takeSnapshot();
   while (!isDone?.(snapshot) && (idleMs < findIdleLimitMs(snapshot) || mustWait?.(snapshot))) {
+    if (hasWaitingJob(recording, snapshot)) waits.offerReadyJobs(snapshot);
+    // The worker must have reacted to the end of its last job, or the snapshot could lack what it stores then.
+    const skippedMs = idleMs > 0 ? await waits.skipDelay(snapshot, onSkip !== undefined) : 0;
+    if (skippedMs > 0) onSkip?.(skippedMs);
     idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
     const [before, wasResting] = [snapshot, findBusyLimitMs(snapshot) === undefined];
     snapshot = await testbed.takeSnapshot();
@@ -77,6 +91,6 @@ export async function runWorkers(
     if (wasResting) longestRestMs = Math.max(longestRestMs, idleMs);
     [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
   }
-  testbed.isAtRest = idleMs >= job.restLimitMs && isCompleted(recording, snapshot);
+  testbed.isAtRest = idleMs >= findRestLimitMs(snapshot) && isCompleted(recording, snapshot);
   return { snapshot, longestIdleMs, longestRestMs, elapsedMs: performance.now() - startMs };
 }

@@ -27,6 +27,8 @@ import type { JobSummary } from "./source/source.ts";
 import { JobTimeline, PROVIDER } from "./timeline.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
+/** A delay that no clock jump reaches. */
+const POSTPONED_BY_MS = 30 * 86_400_000;
 /** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
 const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
 
@@ -289,7 +291,7 @@ export class CrashTestbed {
       this.hasWorkerStarted = false;
       for (const job of this.inheritedJobs) {
         if (areStalled && job.state === "running") await job.markStalled?.(data);
-        if (this.isPostponed(job)) await job.postpone(data);
+        if (this.isPostponed(job)) await job.setDueAt(data, Math.max(job.dueAtMs, job.addedAtMs + POSTPONED_BY_MS));
       }
       if (this.clock) this.clock.programSpeed = speed;
       effects = await this.listEffects();

@@ -71,10 +71,12 @@ function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess 
   const statements = parseSql(sql).map(({ node }) => node);
   const access: DataAccess = { reads: [], writes: [], isWrite: false };
   let isOpaque = !statements.every((node) => ANALYSABLE_STATEMENTS.has(Object.keys(node)[0]!));
+  const withNames: string[] = [];
   const visit = (node: unknown): void => {
     if (typeof node !== "object" || node === null) return;
     for (const [name, inner] of Object.entries(node)) {
       if (name === "relname") access.reads.push(opaque.includes(inner) ? ANY_TABLE : toTableId(inner));
+      if (name === "ctename") withNames.push(toTableId(inner));
       if (name === "TransactionStmt") access.isWrite ||= inner.kind === "TRANS_STMT_COMMIT";
       if (name === "funcname") {
         const called = inner.at(-1).String.sval;
@@ -93,7 +95,13 @@ function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess 
   };
   visit(statements);
   if (isOpaque) access.writes.push(ANY_TABLE);
-  return { ...access, isWrite: access.isWrite || access.writes.length > 0 };
+  // A WITH query is referred to as a table is.
+  const isWithQuery = (id: string) => withNames.includes(id) && !Object.keys(tables).map(toTableId).includes(id);
+  return {
+    ...access,
+    reads: access.reads.filter((id) => !isWithQuery(id)),
+    isWrite: access.isWrite || access.writes.length > 0,
+  };
 }
 
 const matchesResourceId = (subject: string, by: string): boolean =>

@@ -140,8 +140,8 @@ export class JobDeliveryController implements JobDelivery {
       isHopeless = (): boolean => false,
     } = {},
   ): Promise<string[]> {
-    const { traffic } = this.parts;
-    const workers = this.parts.processes.listWorkerNames(delivery);
+    const { traffic, processes, waits } = this.parts;
+    const workers = processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
     for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
       // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous command has completed, so the check is current.
@@ -155,7 +155,10 @@ export class JobDeliveryController implements JobDelivery {
       }
       if (passNext) passNext();
       else if (isHopeless()) break;
-      else await this.sleep(POLL_INTERVAL_MS);
+      else {
+        waits.pollNow();
+        await this.sleep(POLL_INTERVAL_MS);
+      }
     }
     return [];
   }
@@ -204,8 +207,11 @@ export class JobDeliveryController implements JobDelivery {
       let idleForMs = 0;
       this.recordedJob?.lastStep && !hasCome() && idleForMs < backgroundWindowMs;
       await this.sleep(POLL_INTERVAL_MS)
-    )
-      if (await processes.isIdle()) idleForMs += POLL_INTERVAL_MS;
+    ) {
+      if (!(await processes.isIdle())) continue;
+      idleForMs += POLL_INTERVAL_MS;
+      await this.completion.hurryFollowUps();
+    }
   }
 
   /** Whether a job has sent its last own command. @param sentBefore the number of commands before that job */

@@ -21,6 +21,7 @@ import type { Database } from "../effect-lists.ts";
 import { makeEnvironment } from "../environment.ts";
 import { type AppPlan, roleOf } from "../plan.ts";
 import type { StubRouter } from "../providers/stub-router.ts";
+import { QueueWaits } from "../queues/queue-waits.ts";
 import type { LoadedScenario } from "../scenario/load.ts";
 import { ScenarioExecutor } from "../scenario/player.ts";
 import { PRODUCER } from "../scenario/trial.ts";
@@ -72,6 +73,7 @@ export class Deployment {
   readonly checks: UserChecks;
   readonly processes: Processes;
   readonly data: Databases;
+  readonly waits: QueueWaits;
   readonly testbed: RealTimeTestbed;
   readonly player: ScenarioExecutor;
   /** The clients and setup state of the other scenarios that reuse this instance of the service, by scenario name. */
@@ -146,19 +148,24 @@ export class Deployment {
     };
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
     this.data = new Databases(redis.admin, surroundings.database);
-    const { processes, data } = this;
+    this.waits = new QueueWaits(this.data, traffic, () => this.places.tell("poll"));
+    const { processes, data, waits, hasPostgres } = this;
     this.testbed = new RealTimeTestbed({
       processes,
       traffic,
       data,
       effects,
+      waits,
       signal,
       backgroundWindowMs,
       recoverWithinMs: plan.recoverWithinMs,
     });
     this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
     const { stubs } = this.player;
-    this.instruments = new Instruments({ plan, cwd, supervisor, stubs, traffic, ports, onUnstubbedHost, fail });
+    this.instruments = new Instruments({
+      ...{ plan, cwd, supervisor, hasPostgres },
+      ...{ stubs, traffic, ports, onUnstubbedHost, fail },
+    });
     ({ outside: this.outside, places: this.places } = this.instruments);
   }
 

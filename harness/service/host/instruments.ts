@@ -20,6 +20,7 @@ interface InstrumentOptions
   plan: AppPlan;
   cwd: string;
   supervisor: Supervisor;
+  hasPostgres: boolean;
 }
 
 /** The additions to one process's environment. */
@@ -34,12 +35,14 @@ export class Instruments {
   readonly places = new SourceLineFinder();
   readonly outside: StubRouter;
   private readonly ports: TcpListenerGroup;
+  private readonly hasPostgres: boolean;
 
-  constructor({ plan, cwd, supervisor, fail, ...routing }: InstrumentOptions) {
+  constructor({ plan, cwd, supervisor, hasPostgres, fail, ...routing }: InstrumentOptions) {
     const folder = makeSupervisedTempFolder(supervisor);
     chmodSync(folder, 0o755);
     const isNodeOnly = listRoles(plan).every(({ command }) => runsOnlyNode(command, cwd));
     this.ports = routing.ports;
+    this.hasPostgres = hasPostgres;
     this.outside = new StubRouter({
       ...{ ...routing, folder, isNodeOnly },
       allowed: [...(currentSandbox()?.allowed ?? (plan.allowedPorts ?? []).map((port) => `localhost:${port}`))],
@@ -52,13 +55,14 @@ export class Instruments {
   async open(sender: SendingProcess, inherited: Environment): Promise<ProcessInstruments> {
     const { variables, ...routes } = await this.outside.open(sender, inherited);
     const placesPort = await this.ports.listen((socket) => this.places.add(sender.name, socket));
+    const settings: PreloadSettings = { ...routes, placesPort, mayPollQueue: this.hasPostgres };
     const hook = JSON.stringify(resolveDistFile("harness/service/host/preload/entry.js"));
     return {
       variables,
       addHook: (env) => ({
         ...env,
         ...this.outside.redirectSendmail(env),
-        [SETTINGS_VARIABLE]: JSON.stringify({ ...routes, placesPort } satisfies PreloadSettings),
+        [SETTINGS_VARIABLE]: JSON.stringify(settings),
         NODE_OPTIONS: `${env.NODE_OPTIONS ?? ""} --require ${hook}`,
         // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
         NODE_EXTRA_CA_CERTS: variables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,

@@ -39,6 +39,11 @@ export class SourceLineFinder {
     socket.on("close", () => this.processes.delete(process));
   }
 
+  /** Sends a line that has no answer to the hook of each process. */
+  tell(line: "poll"): void {
+    for (const { socket } of this.processes) socket.write(`${line}\n`);
+  }
+
   async begin(): Promise<void> {
     await this.ask("begin");
   }

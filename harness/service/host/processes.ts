@@ -70,7 +70,7 @@ const STARTUP_TIMEOUT_MS = 60_000;
 const FIXED_PORT_CONFIRM_MS = 15_000;
 const FIXED_PORT_POLL_MS = 1_000;
 /** How long a new process must be idle before it counts as started. A worker that opens no port needs longer, because idleness is the only sign that it is ready. */
-const IDLE_TIME_UNTIL_READY_MS = { listening: 100, silent: 1_500 };
+const IDLE_TIME_UNTIL_READY_MS = { listening: 100, polling: 300, silent: 1_500 };
 /** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
 const MAX_WAIT_FOR_IDLE_MS = 3_000;
 /** A service that prints more than this during one test run is assumed to be in an endless loop. */
@@ -215,11 +215,9 @@ export class Processes {
         );
       hasBeenIdle = mayBeSilent();
       const asksForJobs = () => !plan.http && traffic.isBlocked(member.name);
-      for (
-        let ms = 0;
-        hasBeenIdle && ms < IDLE_TIME_UNTIL_READY_MS.silent && !asksForJobs();
-        ms += IDLE_TIME_UNTIL_READY_MS.listening
-      )
+      const findIdleMs = () =>
+        IDLE_TIME_UNTIL_READY_MS[!plan.http && traffic.hasPolled(member.name) ? "polling" : "silent"];
+      for (let ms = 0; hasBeenIdle && ms < findIdleMs() && !asksForJobs(); ms += IDLE_TIME_UNTIL_READY_MS.listening)
         await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     }
     // Wait until the process is idle, because many servers listen before they have loaded their code or run their migrations.

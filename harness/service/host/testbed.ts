@@ -244,8 +244,9 @@ export class RealTimeTestbed implements Testbed {
 
   /** Waits until the service has polled for pending work again. A fixed wait would not do, because the time until the next poll varies. */
   private async awaitPolls(endMs: number): Promise<void> {
-    const { traffic, processes } = this.parts;
+    const { traffic, processes, waits } = this.parts;
     while (traffic.duePolls.size > 0 && performance.now() < endMs) {
+      waits.pollNow();
       await this.sleep(10);
       if (traffic.duePolls.size === 0) await processes.waitUntilIdle();
     }

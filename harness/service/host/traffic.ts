@@ -49,6 +49,8 @@ interface ProxiedConnection {
   isBlocking: boolean;
   /** True if the last command asked for an advisory lock during start-up. In a leader election, it waits as long as the leader lives. */
   isInElection?: boolean;
+  /** True once the connection has asked a queue in PostgreSQL for a job. */
+  hasPolled?: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
   isSerializable?: boolean;
@@ -69,6 +71,7 @@ const MAX_RECORDED_COMMANDS = 20_000;
 const FAILURES_TO_DETECT_LOCK_POLLING = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const BLOCKING_ADVISORY_LOCK = /\bpg_advisory_(xact_)?lock\b/i;
+export const QUEUE_POLL = /\bSKIP\s+LOCKED\b/i;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 type Reply = { text: string; reply?: string | undefined };
@@ -185,6 +188,10 @@ export class TrafficProxy {
     return [...this.connections].some(
       (one) => one.isBlocking && one.isWaiting && (sender ?? one.sender.name) === one.sender.name,
     );
+  }
+
+  hasPolled(sender: string): boolean {
+    return [...this.connections].some((one) => one.hasPolled && one.sender.name === sender);
   }
 
   /** Whether a blocking Redis read may have the timeout 0, so that its client never expects an empty reply. */
@@ -355,6 +362,7 @@ export class TrafficProxy {
       connection.isInTransaction && (connection.isSerializable || SERIALIZABLE.test(batch?.sql ?? ""));
     connection.isBlocking = link.isToRedis && BLOCKING_REDIS_COMMAND.test(`${plainKind} `);
     connection.isInElection = !sender.isUp && BLOCKING_ADVISORY_LOCK.test(batch?.sql ?? "");
+    connection.hasPolled ||= QUEUE_POLL.test(batch?.sql ?? "");
     this.hasSeenElection ||= connection.isInElection;
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
     // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling may send too.

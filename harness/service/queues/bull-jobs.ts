@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { parseBody } from "../data/outcome.ts";
 import { type BullQueue, listBullQueues } from "./bull-keys.ts";
-import { type JobReader, type KnownJob, POSTPONED_BY_MS, type QueueData } from "./known-job.ts";
+import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
 
 const LISTS = { active: "running", wait: "ready", paused: "blocked" } as const;
 const SORTED_SETS = {
@@ -72,9 +72,12 @@ function readQueue(data: QueueData, queue: BullQueue, values: ReadonlyMap<string
       addedAtMs: job.timestamp,
       dueAtMs: state === "delayed" ? score / SCORE_PER_MS : job.timestamp,
       ...(state === "running" && readClaim(data, queue, id)),
-      async postpone({ redis }) {
-        const later = Math.max(score, (job.timestamp + POSTPONED_BY_MS) * SCORE_PER_MS);
-        await redis.multi().select(db).zadd(`${keyStart}delayed`, "XX", later, id).exec();
+      async setDueAt({ redis }, dueAtMs) {
+        await redis
+          .multi()
+          .select(db)
+          .zadd(`${keyStart}delayed`, "XX", Math.round(dueAtMs * SCORE_PER_MS), id)
+          .exec();
       },
       async markStalled({ redis }) {
         await redis.multi().select(db).sadd(`${keyStart}stalled`, id).del(`${keyStart}stalled-check`).exec();

@@ -7,7 +7,14 @@ import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
 import { isQueueCommand } from "./job-commands.ts";
 import type { KnownJob } from "./known-job.ts";
-import { isAboutToRun, isBrieflyDelayed, isRunning, readKnownJobs } from "./known-jobs.ts";
+import {
+  isAboutToRun,
+  isBrieflyDelayed,
+  isRunning,
+  listKnownJobs,
+  readKnownJobs,
+  readQueueData,
+} from "./known-jobs.ts";
 import type { QueuedJob } from "./queued-job.ts";
 import { hasRole } from "./queues.ts";
 
@@ -21,8 +28,10 @@ const POLL_INTERVAL_MS = 10;
 
 export class JobCompletionDetector {
   private readonly parts: TestbedDependencies;
-  /** Whether the first job added a follow-up job with a short delay. Undefined until that job has ended. */
+  /** Whether the first job added a follow-up job that had to wait for a short delay or a poll. Undefined until that job has ended. */
   private hasDelayedFollowUp: boolean | undefined;
+  /** The queues in PostgreSQL from which the workers have taken a follow-up job. */
+  private readonly polledQueues = new Set<string>();
 
   constructor(parts: TestbedDependencies) {
     this.parts = parts;
@@ -58,7 +67,9 @@ export class JobCompletionDetector {
       if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
         [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
       if (followsDelays && (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS)) {
-        const { open, isAnyJobRunning } = await readFollowUps();
+        const { open, jobs } = await readFollowUps();
+        const isAnyJobRunning = jobs.some(isRunning);
+        if (this.hasDelayedFollowUp === undefined && job.tables.length > 0) this.learnPolledQueues(jobs);
         isFollowUpOpen = open.length > 0;
         hasSeenFollowUp ||= isFollowUpOpen;
         // The queue tells when a delay ends, so the delay is no gap that later waits must sit out.
@@ -66,11 +77,16 @@ export class JobCompletionDetector {
       }
       [seen, effectMs] = [seen + fresh.length, effects.lastMs];
     }
-    this.hasDelayedFollowUp ??= hasSeenFollowUp;
+    this.hasDelayedFollowUp ??= hasSeenFollowUp || this.polledQueues.size > 0;
     return longestMs;
   }
 
-  /** Waits until no follow-up job with a short delay is still waiting for its start. */
+  /** Starts a follow-up job that only waits for its delay or a poll. */
+  async hurryFollowUps(): Promise<void> {
+    if (this.hasDelayedFollowUp) await this.trackFollowUps()();
+  }
+
+  /** Waits until no follow-up job that is due soon is still waiting for its start. */
   async awaitDelayedJobs(): Promise<void> {
     const readFollowUps = this.trackFollowUps();
     while (this.hasDelayedFollowUp && !(await readFollowUps()).open.every(isRunning))
@@ -100,17 +116,30 @@ export class JobCompletionDetector {
     };
   }
 
-  /** Returns a function that lists the jobs of a known queue that have a short delay, or have been seen with one and have not finished. */
-  private trackFollowUps(): () => Promise<{ open: KnownJob[]; isAnyJobRunning: boolean }> {
-    const delayed = new Set<string>();
+  /** The oldest job is the origin. A follow-up job in a queue without a worker stays ready, and must not be awaited. */
+  private learnPolledQueues(jobs: readonly KnownJob[]): void {
+    const followUps = jobs.toSorted((a, b) => a.addedAtMs - b.addedAtMs).slice(1);
+    for (const { queue, state } of followUps)
+      if (state === "running" || state === "completed") this.polledQueues.add(queue);
+  }
+
+  /** Returns a function that hurries a known queue, and lists its jobs. `open` are those that were seen to wait for a short delay or a poll, and have not finished. */
+  private trackFollowUps(): () => Promise<{ open: KnownJob[]; jobs: KnownJob[] }> {
+    const { data, waits } = this.parts;
+    const awaited = new Set<string>();
+    const identify = ({ queue, id }: KnownJob) => `${queue} ${id}`;
     return async () => {
-      const jobs = await readKnownJobs(this.parts.data, new Map());
-      const identify = ({ queue, id }: KnownJob) => `${queue} ${id}`;
-      for (const job of jobs) if (isBrieflyDelayed(job, Date.now())) delayed.add(identify(job));
+      const now = await readQueueData(data, new Map());
+      const jobs = listKnownJobs(now);
+      for (const job of jobs)
+        if (isBrieflyDelayed(job, now.timeMs) || (job.state === "ready" && this.polledQueues.has(job.queue)))
+          awaited.add(identify(job));
+      waits.offerReadyJobs(now);
+      await waits.skipDelay(now);
       const open = jobs.filter(
-        (job) => delayed.has(identify(job)) && (isRunning(job) || isAboutToRun(job, Date.now())),
+        (job) => awaited.has(identify(job)) && (isRunning(job) || isAboutToRun(job, now.timeMs)),
       );
-      return { open, isAnyJobRunning: jobs.some(isRunning) };
+      return { open, jobs };
     };
   }
 

@@ -30,8 +30,8 @@ export interface KnownJob {
   claim?: string | undefined;
   /** The earliest time after which the queue takes a running job back, if its worker dies now. */
   returnsAfterMs?: number | undefined;
-  /** Moves a delayed job to a time that no clock jump reaches. */
-  postpone(data: Databases): Promise<void>;
+  /** Changes when a delayed job may run. */
+  setDueAt(data: Databases, dueAtMs: number): Promise<void>;
   /**
    * Does what the queue's workers would have done by `returnsAfterMs`, so that the next one to start takes the job back. Absent if only a
    * timer in a running worker does that.
@@ -41,5 +41,3 @@ export interface KnownJob {
 
 /** Lists one library's jobs, without those of its own housekeeping. */
 export type JobReader = (data: QueueData) => KnownJob[];
-
-export const POSTPONED_BY_MS = 30 * 86_400_000;

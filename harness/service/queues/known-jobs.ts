@@ -27,11 +27,14 @@ export function listKnownJobs(data: QueueData): KnownJob[] {
   return jobsByData.get(data)!;
 }
 
-/** Reads the jobs that differ from the keys `before`, or from the rows of the last checkpoint. */
-export async function readKnownJobs(data: Databases, before: KeyCopies, timeMs = Date.now()): Promise<KnownJob[]> {
+/** Reads the keys that differ from `before`, and the rows that differ from the last checkpoint. */
+export async function readQueueData(data: Databases, before: KeyCopies, timeMs = Date.now()): Promise<QueueData> {
   const { keys, values } = await readWithKeyCopies(data.redis, () => readChangedKeys(data.redis, before, [ANY_KEY], 0));
-  return listKnownJobs({ timeMs, keys, tables: { ...values, ...(await data.readChanges()) } });
+  return { timeMs, keys, tables: { ...values, ...(await data.readChanges()) } };
 }
+
+export const readKnownJobs = async (...args: Parameters<typeof readQueueData>): Promise<KnownJob[]> =>
+  listKnownJobs(await readQueueData(...args));
 
 export const isOpen = ({ state }: KnownJob): boolean => state !== "completed" && state !== "failed";
 

@@ -4,7 +4,7 @@ import pg from "pg";
 import { z } from "zod";
 import type { Databases } from "../data/data.ts";
 import type { Row } from "../data/outcome.ts";
-import { type JobReader, type KnownJob, POSTPONED_BY_MS, type QueueData } from "./known-job.ts";
+import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
 
 const timeSchema = z.string().transform(Date.parse);
 
@@ -28,16 +28,13 @@ async function execute(
   });
 }
 
-const postponeRow =
-  (table: string, [column, addedAt]: readonly string[], id: string): KnownJob["postpone"] =>
-  (data) =>
-    execute(
-      data,
-      table,
-      (schema, name) =>
-        `update ${schema}.${name} set ${column} = greatest(${column}, ${addedAt} + $2::interval) where id = $1`,
-      [id, `${POSTPONED_BY_MS / 1_000} s`],
-    );
+const setDueColumn =
+  (table: string, column: string, id: string): KnownJob["setDueAt"] =>
+  (data, dueAtMs) =>
+    execute(data, table, (schema, name) => `update ${schema}.${name} set ${column} = $2 where id = $1`, [
+      id,
+      new Date(dueAtMs).toISOString(),
+    ]);
 
 const PG_BOSS_STATES = {
   created: "ready",
@@ -102,11 +99,7 @@ export const readPgBossJobs: JobReader = (data) =>
         claim: `${id} ${startedon}`,
         returnsAfterMs: Math.max(0, Math.min(startedon! + expiresInMs, silentAtMs) - data.timeMs),
       }),
-      postpone: postponeRow(
-        table,
-        "start_after" in row ? ["start_after", "created_on"] : ["startafter", "createdon"],
-        id,
-      ),
+      setDueAt: setDueColumn(table, "start_after" in row ? "start_after" : "startafter", id),
     };
   });
 
@@ -152,8 +145,7 @@ export const readBullmqRows: JobReader = (data) =>
         claim: job.lock_token ?? undefined,
         returnsAfterMs: Math.max(0, job.locked_until_ms - data.timeMs),
       }),
-      postpone: (databases) =>
-        update(databases, `process_at_ms = greatest(process_at_ms, added_at_ms + ${POSTPONED_BY_MS})`),
+      setDueAt: (databases, dueAtMs) => update(databases, `process_at_ms = ${Math.round(dueAtMs)}`),
       async markStalled(databases) {
         await update(databases, "stalled_marked = true");
         await execute(
@@ -198,6 +190,6 @@ export const readGraphileJobs: JobReader = (data) =>
         claim: `${id} ${lockedAtMs}`,
         returnsAfterMs: Math.max(0, lockedAtMs + GRAPHILE_LOCK_MS - data.timeMs),
       }),
-      postpone: postponeRow(table, ["run_at", "created_at"], id),
+      setDueAt: setDueColumn(table, "run_at", id),
     };
   });

@@ -12,6 +12,7 @@ import type { Checkpoint } from "../../../service/data/data.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
+import { type ProxiedCommand, QUEUE_POLL } from "../../../service/host/traffic.ts";
 import { type AppPlan, JOB_PAIR_IDS } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/calls.ts";
 import { listBullQueues, listFinishedFollowUps } from "../../../service/queues/bull-keys.ts";
@@ -43,6 +44,9 @@ const NO_POSTGRES =
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
 /** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
 const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
+
+const isEmptyPoll = ({ sql = "", rowCount }: ProxiedCommand, { library }: DequeuedJob): boolean =>
+  library !== undefined && QUEUE_POLL.test(sql) && rowCount === 0;
 
 /** What the job did in its first run. */
 export interface JobSummary {
@@ -186,7 +190,8 @@ export class JobSource implements ActionSource {
       knownMs === undefined ? options.backgroundWindowMs : toIdleTimeoutMs(knownMs),
       seemsBusy,
     );
-    testbed.knownSilenceMs = traffic.nowMs() - Math.max(effects.lastMs, traffic.log.commands.at(-1)?.atMs ?? 0);
+    const lastActivity = traffic.log.commands.findLast((command) => !isEmptyPoll(command, facts));
+    testbed.knownSilenceMs = traffic.nowMs() - Math.max(effects.lastMs, lastActivity?.atMs ?? 0);
     await requireSuccess();
     this.longestIdleMs ??= idleMs;
     facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
@@ -194,7 +199,7 @@ export class JobSource implements ActionSource {
     if (this.facts) facts.row = this.facts.row;
     else {
       const hasOtherWork = traffic.log.commands.some(
-        (one) => traffic.isBackgroundKind(one.kind) && !isQueueCommand(one, facts),
+        (one) => traffic.isBackgroundKind(one.kind) && !isQueueCommand(one, facts) && !isEmptyPoll(one, facts),
       );
       const written = await listWrittenData(deployment, facts, queued);
       this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));

@@ -14,7 +14,8 @@ const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {
 
 type SocketWriteChunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
-export function recordSourceLines(port: number): void {
+/** @param onPoll called when Holdfast sends `poll` on the control connection */
+export function recordSourceLines(port: number, onPoll?: () => void): void {
   keepSourceMapsOfLoader();
   const reader = new CallOriginReader(locateExecutedCode);
   const time = { eventsRun: 0, current: { name: "service" } };
@@ -57,7 +58,7 @@ export function recordSourceLines(port: number): void {
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })
-        .on("line", handleControlLine)
+        .on("line", (line) => (line === "poll" ? onPoll?.() : handleControlLine(line)))
         .on("error", () => {});
     }
     return new Link(NO_OP_CONNECTION, () => NO_OP_CONNECTION, { ...ends, actor: undefined }, watcher);

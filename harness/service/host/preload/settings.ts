@@ -26,6 +26,8 @@ export interface PreloadSettings {
   redirects: HostRedirect[];
   /** Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a JSON array of `CommandSourceLine`. */
   placesPort?: number | undefined;
+  /** Whether the process may poll a queue in PostgreSQL. A `poll` line on the control port then ends its sleep. */
+  mayPollQueue?: boolean;
 }
 
 export interface CommandSourceLine {
