@@ -146,7 +146,7 @@ function describeUntested(base: RunResult, head: RunResult, metrics: readonly Co
   const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && !hasSameThroughputMethod(base, head);
   const untested = [
     ...(missingTails.length > 0 ? [`${missingTails.join("/")} (too few samples)`] : []),
-    ...(hasOtherMethod ? ["peak throughput (measured differently before 0.6)"] : []),
+    ...(hasOtherMethod ? ["peak throughput (only one run warmed up its workers)"] : []),
     ...listNotComparableAcrossSeeds(base, head),
   ];
   return untested.length > 0 ? [`Not tested: ${untested.join("; ")}.`] : [];

@@ -8,8 +8,8 @@ export class RouteNames {
   private readonly storedNames: readonly string[];
   /** URL paths known to end in a route parameter. Once `/users/ann` is here, `/users/ann/posts` is also recognized as `/users/{}/posts`. */
   private readonly valuePaths = new Set<string>();
-  /** Computes route names as releases before 0.6.0 did, without hints from the source code, so that names in users' stored files still match. */
-  private readonly legacy: RouteNames | undefined;
+  /** Computes route names without hints from the source code, because a stored counterexample or known finding may have such a name. */
+  private readonly withoutHints: RouteNames | undefined;
 
   /**
    * @param fixedWords URL path segments that are never route parameters
@@ -18,7 +18,7 @@ export class RouteNames {
   constructor(fixedWords: ReadonlySet<string> = new Set(), storedNames: readonly string[] = []) {
     this.fixedWords = fixedWords;
     this.storedNames = storedNames;
-    this.legacy = storedNames.length > 0 ? new RouteNames() : undefined;
+    this.withoutHints = storedNames.length > 0 ? new RouteNames() : undefined;
   }
 
   /**
@@ -37,7 +37,7 @@ export class RouteNames {
       if (isUsed && index === parts.length - 1) this.valuePaths.add(path);
       route = isKnown || isUsed ? `${route}/{}` : path;
     }
-    const names = [`${method} ${route}`, this.legacy?.name(method, url, isValue)];
+    const names = [`${method} ${route}`, this.withoutHints?.name(method, url, isValue)];
     return (
       names.find((name) => this.storedNames.some((stored) => `${stored} `.includes(`${name} `))) ?? `${method} ${route}`
     );
