@@ -12,7 +12,7 @@ import type { Coverage } from "./world/coverage.ts";
 
 /** The outcome of a `harness converge` run: the verdict, the results per CRDT, and the counterexample files. */
 export interface ConvergeRun
-  extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "assumptions" | "baseline"> {
+  extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "baseline"> {
   mode: PlanWithDefaults["mode"];
   seed: number;
   threads: number;
@@ -37,7 +37,11 @@ export interface CrdtRun {
 
 /** Converts a search's coverage counters into the result fields that report what was tested. */
 export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
-  const skipsJoiners = coverage.evidence.has("skipped joiners") && !coverage.evidence.has("late joiners");
+  const { evidence } = coverage;
+  // A joiner that caught up from broadcasts that Holdfast replayed may fail a run, but does not count towards a pass.
+  const skipsJoiners =
+    evidence.has("broadcasts replayed to a late joiner") ||
+    (evidence.has("skipped joiners") && !evidence.has("late joiners"));
   const skipsCollection = facts.offers.includes(GARBAGE_COLLECTION) && coverage.deepSchedules === 0;
   const skipped = [
     ...(skipsJoiners ? ["a replica that joins late (add sync)"] : []),
@@ -56,7 +60,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
       (name) => (name !== GARBAGE_COLLECTION || !skipsCollection) && (name !== LATE_JOINER || !skipsJoiners),
     ),
     evidence: {
-      ...Object.fromEntries([...coverage.evidence].sort()),
+      ...Object.fromEntries([...evidence].sort()),
       ...(facts.actions && {
         actions: Object.fromEntries(facts.actions.map((name) => [name, coverage.actions.has(name)])),
       }),

@@ -24,7 +24,6 @@ import {
 } from "./threads/replica-thread.ts";
 import { MAX_REGIONS } from "./threads/replica-worker.ts";
 import { judgeOutcome } from "./verdict.ts";
-import { SITUATION } from "./world/coverage.ts";
 import { BrokenThread } from "./world/heartbeat.ts";
 import { listRegionIds } from "./world/region.ts";
 
@@ -135,12 +134,6 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
   const { coverage, counts, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
   const schedules = coverage.schedules + broken;
-  // Count rejected messages, so that the report can state the assumption that the user's transport redelivers them. Built-in CRDTs
-  // have no such transport.
-  if (isOwnModule(ref) && report.facts.actions === undefined) {
-    const rejected = coverage.sometimes[SITUATION.driftRefusal]! + coverage.sometimes[SITUATION.otherRefusal]!;
-    coverage.count("rejected messages of an adapter", rejected);
-  }
   const { failed, failures, files } = describeFailures(ref, plan, report.failures, counts);
   return {
     crdt: {

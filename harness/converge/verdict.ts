@@ -5,7 +5,7 @@ import { sum } from "../statistics/sums.ts";
 import { MISSING_SITUATIONS } from "../verdict/needs.ts";
 import type { Limit } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
-import { listAssumptions } from "./assumptions.ts";
+import { listUndeclaredAssumptions } from "./assumptions.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import type { PlanWithDefaults } from "./plan.ts";
 import {
@@ -16,7 +16,7 @@ import {
   showsWritesLate,
 } from "./properties.ts";
 
-type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits" | "assumptions">;
+type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits">;
 
 /** Decides the verdict of a whole run, and gives the reason. */
 export function judgeOutcome(
@@ -37,7 +37,9 @@ export function judgeOutcome(
     (each) => index !== undefined && each.state === "not tested" && each.missing && each.name !== "convergence",
   );
   const properties = all.filter((each) => !beyond.includes(each));
-  const assumptions = runs.flatMap(({ crdt }) => listAssumptions(crdt));
+  // An assumption only favours the code under test, so it matters only to a search that would pass.
+  if (index === undefined && verdictOf(properties) !== "failed")
+    properties.push(...runs.flatMap(({ crdt }) => listUndeclaredAssumptions(crdt)));
   const table = {
     properties,
     leftOut: [
@@ -45,7 +47,6 @@ export function judgeOutcome(
       ...beyond.map(({ name }) => `${name}, which this schedule does not test`),
     ],
     limits: runs.flatMap(limitsOf),
-    ...(assumptions.length > 0 && { assumptions }),
   };
   const status = verdictOf(properties);
   if (status === "failed") {
@@ -101,7 +102,7 @@ const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOu
   ...switchedOff.map((option) => SWITCHED_OFF[option]),
 ];
 
-function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[] {
+function limitsOf({ crdt: { name, writesLate, limits = [], evidence = {} } }: CrdtRun): Limit[] {
   const messages = limits.map(({ kind, action, example }) =>
     kind === "restore"
       ? `Restoring the server from a backup loses data: ${example}.`
@@ -109,6 +110,8 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
   );
   if (writesLate)
     messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");
+  if ("exceptions under clock skew" in evidence)
+    messages.push("Some calls throw until the clocks agree again. To require a tolerance, set maxClockSkewMs.");
   return messages.map((message) => ({ arm: name, message }));
 }
 

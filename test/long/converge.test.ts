@@ -61,7 +61,7 @@ test.each([
   ["background", { push: "caught" }, {}],
   ["notes", { seeds: 3 }, {}],
   ["editor", {}, { schedules: 600 }],
-  ["notes", { shouts: true }, {}],
+  ["notes", { censors: true }, {}],
   ["notes", { shouts: true, syncChangesView: true }, {}],
   ["notes", { bulk: 100, page: 1, syncChangesView: true }, { schedules: 2, ops: 4, regions: 3 }],
   ["messages", { order: "causal" }, { schedules: 600 }],
@@ -72,13 +72,13 @@ test.each([
 });
 
 test("an app that rejects timestamps far in the future passes, with a note that disappears once maxClockSkewMs is set", async () => {
-  const guard = expect.objectContaining({ name: "drift guard" });
+  const guard = expect.objectContaining({ message: expect.stringContaining("maxClockSkewMs") });
   expect(await search("apps/states", { guards: true })).toMatchObject({
     status: "passed",
-    assumptions: expect.arrayContaining([guard]),
+    limits: expect.arrayContaining([guard]),
   });
-  const { status, assumptions } = await search("apps/states", { guards: true, maxClockSkewMs: 50_000 });
-  expect([status, assumptions]).toEqual(["passed", undefined]);
+  const { status, limits } = await search("apps/states", { guards: true, maxClockSkewMs: 50_000 });
+  expect([status, limits]).toEqual(["passed", []]);
 });
 
 test.each([

@@ -132,7 +132,7 @@ export function buildConvergeResult(
 
 function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
   const { plan, config, replay } = request;
-  const { status, statusReason, mode, threads, warnings, properties, leftOut, limits, assumptions, baseline } = found;
+  const { status, statusReason, mode, threads, warnings, properties, leftOut, limits, baseline } = found;
   return {
     schema: "harness.result/1",
     kind: "converge",
@@ -146,7 +146,6 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     properties,
     leftOut,
     limits,
-    assumptions,
     baseline,
     findings: findingsOf(found),
     mode,

@@ -55,10 +55,8 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   await time.whileSuspended(device.process, () => passTime(execution, ms));
 
   for (const message of network.listInFlight()) {
-    if (world.mail.from[message] !== device.index && world.mail.to[message] !== device.index) continue;
-    const isKept = !(await execution.lose(message));
-    if (isKept && devices.application.definition.network?.survivesLoss === undefined)
-      world.coverage.count("messages kept for an offline replica");
+    if (world.mail.from[message] === device.index || world.mail.to[message] === device.index)
+      await execution.lose(message);
   }
   network.expireSentMessages();
   if (stepLog) stepLog.isExchanging = false;

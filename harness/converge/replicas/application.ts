@@ -27,6 +27,8 @@ export interface Application {
   transfer: StateTransfer | undefined;
   /** Whether the network may drop messages that the application sends with `send`. */
   losesMessages: boolean;
+  /** True if no such message is dropped, although the definition does not declare a reliable transport. */
+  assumesDelivery: boolean;
   /** Facts about the application from a fault-free run before the search, such as whether it uses timers. Undefined during that run. */
   profile?: ObservedAppBehavior;
 }

@@ -227,6 +227,8 @@ export async function createAdapterFromDefinition(
       actions: Object.keys(definition.actions),
       transfer: await loadTransfer(definition, path),
       losesMessages: network.survivesLoss ?? sync !== undefined,
+      // `survivesDuplicates: false` declares that every message arrives exactly once.
+      assumesDelivery: sync === undefined && network.survivesLoss === undefined && network.survivesDuplicates !== false,
     },
   };
 }

@@ -553,6 +553,7 @@ export class DeviceCluster implements DeviceObserver {
     );
     if (!isForAll && !ids.includes(to))
       throw new TypeError(`send() got the unknown receiver ${show(to)}; the valid ids are ${ids.join(", ")}`);
+    if (this.application.assumesDelivery) world.coverage.count("messages with assumed delivery");
     if (isForAll) this.broadcasts.push([device.index, payload]);
     else this.hasAddressedMessages = true;
     for (const [index, id] of ids.entries()) {

@@ -288,7 +288,8 @@ class FullSync {
     const { execution } = this;
     const { devices, world } = execution;
     const index = devices.all.length;
-    const missed = devices.application.losesMessages ? [] : devices.broadcasts;
+    const { losesMessages, definition } = devices.application;
+    const missed = losesMessages || definition.sync ? [] : devices.broadcasts;
     devices.stepLog?.addStep("join", index, `${getReplicaId(index, world)} joins as a new replica`);
     world.coverage.count("broadcasts replayed to a late joiner", missed.length);
     for (const [from, payload] of missed) if (world.isLinked(from, index)) devices.post(from, index, payload);

@@ -4,7 +4,7 @@ import { TEMPORARY_REVERT } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
-import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
+import { listGeneratedStrings, listKeysAndPrimitives, listWrittenValues } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 
@@ -31,6 +31,8 @@ export class SingleWriterCheck {
    * is a no-op, and no later sync will apply it.
    */
   private readonly localActions = new Set<string>();
+  /** Whether a sync has put a new value in the place of one that an action wrote. That may be a server's correction, or corruption. */
+  private hasLostWrittenValue = false;
   private last: ActionRecord | undefined;
   private firstWallMs = 0;
   /**
@@ -156,7 +158,7 @@ export class SingleWriterCheck {
     this.failIfStillReverted();
     if (!isJudged || this.world.failure || !this.world.hasChanged) return;
     this.world.coverage.count("synced changes of an only writer");
-    if (this.replaced) this.world.coverage.count("changes taken for the work of a sync");
+    if (this.hasLostWrittenValue) this.world.coverage.count("written values that a sync replaced");
   }
 
   private mayHaveExpired({ process }: Device): boolean {
@@ -189,6 +191,8 @@ export class SingleWriterCheck {
     if (replaced && same(view, replaced.view)) this.noteRevert(device, view, expected, "in between, ");
     else if (this.revertsWrite(view)) this.noteRevert(device, expected);
     else {
+      const kept = listGeneratedStrings(view);
+      this.hasLostWrittenValue ||= listWrittenValues(expected).some((value) => !kept.includes(value));
       this.replaced ??= { view: expected };
       this.earlier.push(expected);
       this.expected = view;
@@ -196,9 +200,8 @@ export class SingleWriterCheck {
   }
 
   /**
-   * Guesses whether a sync's change to the view reverted a write. A change that introduces a new value is accepted, because a server
-   * may add ids or timestamps. A sync that always corrupts data in the same way therefore goes undetected, and the report states this
-   * assumption.
+   * Whether a sync's change to the view reverted a write. A change that introduces a new value is no revert, because a server may add
+   * ids or timestamps. The sequential baseline fails such a change if it depends on a fault.
    */
   private revertsWrite(view: unknown): boolean {
     const { expected, earlier } = this;

@@ -50,14 +50,13 @@ export type EvidenceCounter =
   | "late joiners"
   | "skipped joiners"
   | "synced changes of an only writer"
-  | "changes taken for the work of a sync"
+  | "written values that a sync replaced"
   | "calm runs"
   | "concurrent pairs"
   | "checks at rest"
   | "absences"
   | "backlogs"
-  | "rejected messages of an adapter"
-  | "messages kept for an offline replica"
+  | "messages with assumed delivery"
   | "broadcasts replayed to a late joiner"
   | "exceptions under clock skew";
 

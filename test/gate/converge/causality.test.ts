@@ -61,7 +61,7 @@ test.each([
   [600_000, []],
   [599_000, ["CRASH"]],
 ])("with a declared skew of ten minutes, a drift guard of %d ms fails %o", async (guardMs, oracles) => {
-  const { causes, assumptions } = await run({ clock: "hybrid", guardMs, maxClockSkewMs: 600_000 });
+  const { causes, limits } = await run({ clock: "hybrid", guardMs, maxClockSkewMs: 600_000 });
   expect(causes.map(({ oracle }) => oracle)).toEqual(oracles);
-  expect(assumptions).toBeUndefined();
+  expect(limits).toEqual([]);
 });

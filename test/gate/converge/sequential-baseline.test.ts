@@ -98,10 +98,19 @@ test("a sync app's counterexample shows JSON strings as parsed data, and omits t
   expect(steps.map(({ content }) => content).join()).toMatch(/book\(JSON {key: "[\w-]+", text: "v1"}\)/);
 });
 
+test("a server that replaces a written value is UNKNOWN until that is declared", async () => {
+  const options = { censors: true };
+  const plan = { schedules: 30, regions: 3 };
+  expect(await search("apps/notes", options, plan)).toMatchObject({
+    status: "unknown",
+    statusReason: expect.stringContaining("syncChangesView: true"),
+  });
+  expect(await search("apps/notes", { ...options, syncChangesView: true }, plan)).toMatchObject({ status: "passed" });
+});
+
 test("the reported time to converge includes a polling client's interval", async () => {
   const run = await search("apps/ledger", { pollMs: 30_000 }, { schedules: 30, regions: 3 });
   expect(run).toMatchObject({ status: "passed" });
-  expect(run.assumptions[0].name).toBe("values from a sync");
   expect(run.crdt.agreement.longestMs).toBeGreaterThanOrEqual(30_000);
   expect(run.crdt.agreement.longestMs).toBeLessThan(91_000);
   expect(describeConvergenceTimes(run)[0]).toMatch(

@@ -41,10 +41,19 @@ test.each(["clock drift", "no"])(
   },
 );
 
-test("a sync app that rejects messages with clock drift passes if it declares retriesRejected, and the result lists the search's assumptions", async () => {
-  const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true }, PLAN);
+test("a drift guard passes on a transport that is declared to be reliable", async () => {
+  const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true, survivesLoss: false }, PLAN);
   expect(run).toMatchObject({ causes: [], status: "passed" });
-  expect(run.assumptions.map(({ name }) => name)).toEqual(["drift guard", "queued messages", "replayed broadcasts"]);
+  expect(run.limits).toMatchObject([{ message: expect.stringContaining("maxClockSkewMs") }]);
+  expect(run.properties.map(({ name }) => name)).not.toContain("late joiner");
+  expect(run.leftOut).toContain("a replica that joins late (add sync)");
+});
+
+test("a pass that needs an undeclared reliable transport is UNKNOWN", async () => {
+  expect(await search("apps/guarded", { retriesRejected: true }, { schedules: 30, regions: 3 })).toMatchObject({
+    status: "unknown",
+    statusReason: expect.stringContaining("network: { survivesLoss: false }"),
+  });
 });
 
 test("an exception whose message mentions clock drift is still a crash if clock skew did not cause it", async () => {
