@@ -1,4 +1,4 @@
-import type { Command } from "../../harness/cli/command.ts";
+import { type Command, formatUsage } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
 import { commonOptions } from "../../harness/commands/config/common-options.ts";
 import { flagText, listOptionEnvVariableNames, type OptionMetadata } from "../../harness/core/config/option.ts";
@@ -26,9 +26,6 @@ export async function commandsPage(): Promise<string> {
 
 function section(summary: string, command: Command, described: DescribedOptions): string {
   const { name, note, positionals = [], options } = command;
-  const words = positionals.map(({ name: word, required, many }) =>
-    required ? `${word}${many ? "..." : ""}` : `[${word}${many ? "..." : ""}]`,
-  );
   const own = Object.entries(options).filter(
     ([key]) => !(key in commonOptions || key in sandboxOptions) || !("config" in options),
   );
@@ -39,7 +36,7 @@ function section(summary: string, command: Command, described: DescribedOptions)
     ...(positionals.length === 0
       ? []
       : [
-          `Usage: ${code(`harness ${[name, ...words].join(" ")}`)}`,
+          `Usage: ${code(`harness ${formatUsage(command)}`)}`,
           definitions(
             positionals.map(({ name: word, summary: meaning, choices }) => [
               word,

@@ -122,10 +122,11 @@ async function informationFor([name, ...rest]: readonly string[]): Promise<strin
     const { version } = await import("../commands/version.ts");
     return `${version()}\n`;
   }
-  if (name === "--complete") {
+  if (name === "--get-yargs-completions") {
     const { complete } = await import("./complete.ts");
-    const [current = "", ...words] = rest;
-    return (await complete(words, current)).map((word) => `${word}\n`).join("");
+    // Only fish leaves out the program's name.
+    const words = rest.slice(rest[0]?.endsWith("harness") ? 1 : 0);
+    return (await complete(words)).map((word) => `${word}\n`).join("");
   }
   return undefined;
 }

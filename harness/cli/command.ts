@@ -52,6 +52,15 @@ export interface CommandInput<Table extends OptionTable> {
 /** Gives a command the types of its options. */
 export const defineCommand = <Table extends OptionTable>(command: Command<Table>): Command<Table> => command;
 
+/** A command's name with its arguments, such as `compare [BASE] [HEAD]`. */
+export function formatUsage({ name, positionals = [] }: Command): string {
+  const words = positionals.map(({ name: word, required, many }) => {
+    const text = many ? `${word}...` : word;
+    return required ? text : `[${text}]`;
+  });
+  return [name, ...words].join(" ");
+}
+
 export const runFolderArgument: Positional = {
   name: "DIR",
   summary: "The folder of a run. Default: the latest run",

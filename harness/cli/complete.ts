@@ -1,7 +1,6 @@
-// Answers `harness --complete`, which the installed shell scripts of every release call. They expect bare words, but
-// yargs appends descriptions depending on $SHELL, and does not wait for a command that is loaded on demand.
-import { flagName, flagText } from "../core/config/option.ts";
-import type { Command } from "./command.ts";
+// Describes the commands to yargs, which answers the shell's completion script.
+import yargs from "yargs";
+import { flagText } from "../core/config/option.ts";
 import { commandIndex } from "./commands/index.ts";
 
 /** The possible names for the value of an option. A registry is loaded only if its names are needed. */
@@ -16,33 +15,26 @@ const names: Readonly<Record<string, () => Promise<readonly { name: string }[]>>
 };
 
 /**
- * What can come next on a command line.
- * @param words the complete words after `harness`
- * @param current the beginning of the next word
+ * Lists what can come next on a command line.
+ * @param words the words after `harness`. The last one is incomplete, and may be empty.
  */
-export async function complete(words: readonly string[], current: string): Promise<string[]> {
-  const all = await candidates(words, current);
-  return all.filter((candidate) => candidate.startsWith(current));
-}
-
-async function candidates(words: readonly string[], current: string): Promise<string[]> {
-  const [name, ...rest] = words;
-  if (name === undefined) return [...commandIndex.map((entry) => entry.name), "--help", "--help-all", "--version"];
-  const command = await commandIndex.find((entry) => entry.name === name)?.load();
-  if (!command) return name === "help" ? commandIndex.map((entry) => entry.name) : [];
-  const values = await valuesOf(command, rest.at(-1));
-  if (values) return values;
-  if (current.startsWith("-"))
-    return [...Object.entries(command.options).map(([key, data]) => flagText(key, data)), "--help", "--help-all"];
-  const place = rest.filter((word) => !word.startsWith("-")).length;
-  const positional = command.positionals?.[Math.min(place, command.positionals.length - 1)];
-  return [...(positional?.choices ?? [])];
-}
-
-/** The possible values, if the last word is an option that needs a value. */
-async function valuesOf(command: Command, last: string | undefined): Promise<string[] | undefined> {
-  const found = Object.entries(command.options).find(([key, { boolean }]) => !boolean && `--${flagName(key)}` === last);
-  if (!found) return undefined;
-  const [key, { choices }] = found;
-  return [...(choices ?? (await names[key]?.())?.map(({ name }) => name) ?? [])];
+export async function complete(words: readonly string[]): Promise<string[]> {
+  const parser = yargs().help(false).version(false);
+  const command = words.length > 1 && (await commandIndex.find(({ name }) => name === words[0])?.load());
+  if (!command) {
+    for (const { name, summary } of commandIndex) parser.command(name, summary);
+    return await parser.getCompletion(words);
+  }
+  const previous = words.at(-2);
+  for (const [key, option] of Object.entries(command.options)) {
+    const flag = flagText(key, option);
+    const choices = option.choices ?? (flag === previous ? await names[key]?.() : undefined)?.map(({ name }) => name);
+    // Without suggestions, the shell completes file names.
+    if (flag === previous && !option.boolean && !choices) return [];
+    parser.option(flag.slice("--".length), { describe: option.summary, ...(choices && { choices }) });
+  }
+  const wantsOption = words.at(-1)!.startsWith("-");
+  const found = await parser.getCompletion(words.slice(1));
+  const suggested = found.filter((word) => wantsOption || !word.startsWith("-"));
+  return suggested.length > 0 ? suggested : [...(command.positionals?.[0]?.choices ?? [])];
 }

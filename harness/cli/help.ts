@@ -1,91 +1,54 @@
-// The help of one command. Released help keeps each example, and each flag with its values, on one line, so that users
-// can copy it and scripts can read it. yargs breaks both at half the terminal's width, even inside a word, as in
-// the values of `--topology` and `--guarantee`.
-import { formatHelpTable, type HelpTableRow, helpDescriptionColumn, wrapAtSpaces } from "../commands/terminal.ts";
+// Describes one command to yargs, which lays out its help.
+import yargs, { type Options } from "yargs";
 import { flagText, type OptionMetadata, optionEnvVariableName } from "../core/config/option.ts";
-import type { Command, Positional } from "./command.ts";
+import { type Command, formatUsage } from "./command.ts";
 
 /** `isFull` shows every option and example, as `--help-all` does. */
-export function formatHelp(command: Command, summary: string, width: number, isFull: boolean): string {
-  const { name, positionals = [], note, options } = command;
-  const examples = isFull ? command.examples : command.examples.slice(0, command.firstExampleCount);
+export async function formatHelp(command: Command, summary: string, width: number, isFull: boolean): Promise<string> {
+  const { name, note, modes = [], positionals = [], options } = command;
   const firstOptions = isFull ? undefined : command.firstOptions;
-  const sections = [
-    { title: "Modes", rows: (command.modes ?? []).map(([mode, text]): HelpTableRow => [mode, text]) },
-    { title: "Arguments", rows: positionals.map(positionalRow) },
-    ...(firstOptions
-      ? [
-          {
-            title: "Common options",
-            rows: firstOptions.map((key) => optionRow(key, { ...options[key]!, examples: [] })),
-          },
-        ]
-      : optionSections(command)),
-  ];
-  const column = helpDescriptionColumn(sections.flatMap(({ rows }) => rows));
-  const lines = [
-    ...wrapAtSpaces(`${summary}.`, width),
-    ...(note === undefined ? [] : ["", ...wrapAtSpaces(note, width)]),
-    "",
-    `Usage: harness ${[name, ...positionals.map(positionalText)].join(" ")} [options]`,
-    "",
-    "Examples:",
-    ...examples.flatMap(({ command: example, does }) => [`  harness ${example}`, `      ${does}`]),
-    ...sections.flatMap(({ title, rows }) =>
-      rows.length === 0 ? [] : ["", `${title}:`, ...formatHelpTable(rows, width, column)],
-    ),
-    ...(firstOptions ? ["", `\`harness ${name} --help-all\` shows all options.`] : configurationHint(command, width)),
-  ];
-  return `${lines.join("\n")}\n`;
-}
-
-function optionSections(command: Command): { title: string; rows: HelpTableRow[] }[] {
-  const sections = new Map<string, HelpTableRow[]>();
-  for (const [key, option] of Object.entries(command.options)) {
-    sections.set(option.group, [...(sections.get(option.group) ?? []), optionRow(key, option)]);
+  const parser = yargs()
+    .scriptName("")
+    .locale("en")
+    .help(false)
+    .version(false)
+    .wrap(width)
+    .updateStrings({ "Commands:": "Modes:", "Positionals:": "Arguments:" })
+    .usage([`${summary}.`, note ?? [], `Usage: harness ${formatUsage(command)} [options]`].flat().join("\n\n"));
+  // yargs would drop the spaces between the words of a command's name.
+  for (const [mode, text] of modes) parser.command(mode.replaceAll(" ", "\u00a0"), text);
+  for (const { name: word, summary: describe, choices } of positionals)
+    parser.option(word, { describe, group: "Arguments:", ...(choices && { choices }) });
+  for (const key of firstOptions ?? Object.keys(options)) {
+    const option = options[key]!;
+    const placeholder = option.boolean || option.choices ? "" : ` ${option.argument}`;
+    parser.option(
+      flagText(key, option).slice("--".length) + placeholder,
+      describeOption(firstOptions ? { ...option, group: "Common options", examples: [] } : option),
+    );
   }
-  return [...sections].map(([title, rows]) => ({ title, rows }));
+  if (firstOptions) parser.epilogue(`\`harness ${name} --help-all\` shows all options.`);
+  else if ("config" in options)
+    parser.epilogue(
+      `Every option can also be an environment variable (${optionEnvVariableName(Object.keys(options)[0]!)}) or a key in harness.config.ts. ` +
+        "A flag overrides a variable, which overrides the file. --print-config shows each value and where it comes from.",
+    );
+  // yargs wraps its own examples, and a command that spans lines cannot be copied.
+  const examples = command.examples
+    .slice(0, isFull ? undefined : command.firstExampleCount)
+    .map(({ command: example, does }) => `  harness ${example}\n      ${does}\n`);
+  return `${(await parser.getHelp()).replaceAll("\u00a0", " ")}\n\nExamples:\n${examples.join("")}`;
 }
 
-const optionRow = (key: string, option: OptionMetadata): HelpTableRow => [optionText(key, option), explanation(option)];
-
-const optionText = (key: string, option: OptionMetadata): string =>
-  option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`;
-
-function explanation({
-  summary,
-  default: preset,
-  whenAbsent,
-  examples = [],
-  repeatable,
-  boolean,
-  alias,
-}: OptionMetadata): string {
-  const notes: string[] = [];
-  if (repeatable) notes.push("repeatable");
-  if (!boolean && preset !== undefined)
-    notes.push(`default: ${typeof preset === "string" ? preset : preset.join(",")}`);
-  else if (whenAbsent !== undefined) notes.push(`default: ${whenAbsent}`);
-  if (alias !== undefined) notes.push(`alias: --${alias}`);
-  if (examples.length > 0) notes.push(`such as ${examples.join(" or ")}`);
-  return notes.length === 0 ? summary : `${summary} (${notes.join("; ")})`;
-}
-
-const positionalRow = ({ name, summary, choices }: Positional): HelpTableRow => [
-  name,
-  choices ? `${summary}: ${choices.join(", ")}` : summary,
-];
-
-function positionalText({ name, required, many }: Positional): string {
-  const text = many ? `${name}...` : name;
-  return required ? text : `[${text}]`;
-}
-
-function configurationHint({ options }: Command, width: number): string[] {
-  const [anyKey] = Object.keys(options);
-  if (anyKey === undefined || !("config" in options)) return [];
-  const text =
-    `Every option can also be an environment variable (${optionEnvVariableName(anyKey)}) or a key in harness.config.ts. If it is set in several places, the flag ` +
-    "takes precedence, then the variable, then the file. --print-config shows each value and where it comes from.";
-  return ["", ...wrapAtSpaces(text, width)];
+function describeOption(option: OptionMetadata): Options {
+  const { summary, group, choices, repeatable, alias, examples = [] } = option;
+  const preset = option.boolean || option.default === undefined ? option.whenAbsent : [option.default].flat().join();
+  const notes = [
+    repeatable && "repeatable",
+    preset && `default: ${preset}`,
+    alias && `alias: --${alias}`,
+    examples.length > 0 && `such as ${examples.join(" or ")}`,
+  ].filter(Boolean);
+  const describe = notes.length === 0 ? summary : `${summary} (${notes.join("; ")})`;
+  return { describe, group: `${group}:`, ...(choices && { choices }) };
 }

@@ -56,7 +56,7 @@ export async function selectCommand(argv: readonly string[], width: number): Pro
   const command = await selected.load();
   if (!help && !isFull) return command;
   const { formatHelp } = await import("./help.ts");
-  return formatHelp(command, selected.summary, width, isFull);
+  return await formatHelp(command, selected.summary, width, isFull);
 }
 
 function unknownCommand(name: string): UsageError {

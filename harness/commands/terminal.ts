@@ -138,16 +138,9 @@ export type HelpTableRow = readonly [name: string, text: string];
 
 const widestColumn = 30;
 
-/** The column at which a help table's descriptions start. Tables can share it to line up. */
-export const helpDescriptionColumn = (rows: readonly HelpTableRow[]): number =>
-  Math.min(widestColumn, Math.max(0, ...rows.map(([name]) => name.length)) + 4);
-
 /** Formats a two-column help table of names and descriptions. A name that is too long gets its own line. */
-export function formatHelpTable(
-  rows: readonly HelpTableRow[],
-  width: number,
-  column: number = helpDescriptionColumn(rows),
-): string[] {
+export function formatHelpTable(rows: readonly HelpTableRow[], width: number): string[] {
+  const column = Math.min(widestColumn, Math.max(0, ...rows.map(([name]) => name.length)) + 4);
   const indent = " ".repeat(column);
   return rows.flatMap(([name, text]) => {
     const [first = "", ...rest] = wrapAtSpaces(text, Math.max(30, width - column));

@@ -321,6 +321,7 @@ describe("configuration", () => {
   test.each([
     ["app --virtual", { workers: "2", jobs: "4" }],
     ["lock --sweep rate", { faults: ["none"], duration: "3s" }],
+    ["lock --queue bullmq --visibility 5s", { ack: "after", claimInterval: "500ms" }],
   ])("%s --print-config shows the defaults of that mode", async (line, expected) => {
     const { values } = JSON.parse((await harness([...line.split(" "), "--print-config", "--json"])).stdout);
     for (const [key, value] of Object.entries(expected)) expect(values[key].value).toEqual(value);
@@ -440,8 +441,8 @@ describe("setup commands", () => {
       [
         "-c",
         `${script}
-COMP_WORDS=(harness lock --ack ""); COMP_CWORD=3; _harness; echo "\${COMPREPLY[@]}"
-COMP_WORDS=(harness li); COMP_CWORD=1; _harness; echo "\${COMPREPLY[@]}"`,
+COMP_WORDS=(harness lock --ack ""); COMP_CWORD=3; _harness_yargs_completions; echo "\${COMPREPLY[@]}"
+COMP_WORDS=(harness li); COMP_CWORD=1; _harness_yargs_completions; echo "\${COMPREPLY[@]}"`,
       ],
       {
         env: { PATH: `${folder}:${process.env.PATH}` },

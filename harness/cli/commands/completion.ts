@@ -1,32 +1,9 @@
+import yargs from "yargs";
 import { defineCommand } from "../command.ts";
-
-/**
- * Each script asks `harness` itself what can come next, so it also completes the options of later releases. yargs picks
- * its script by $SHELL instead of an argument, and its bash script needs `mapfile`, which macOS's bash lacks.
- */
-const scripts: Readonly<Record<string, string>> = {
-  bash: `_harness() {
-  local IFS=$'\\n'
-  COMPREPLY=($("\${COMP_WORDS[0]}" --complete "\${COMP_WORDS[COMP_CWORD]}" "\${COMP_WORDS[@]:1:COMP_CWORD-1}" 2>/dev/null))
-}
-complete -o default -F _harness harness`,
-  zsh: `#compdef harness
-_harness() {
-  local -a found
-  found=("\${(@f)$("\${(Q)words[1]}" --complete "\${words[CURRENT]}" "\${(@)words[2,CURRENT-1]}" 2>/dev/null)}")
-  if [[ -n "\${found[1]}" ]]; then compadd -- "\${found[@]}"; else _files; fi
-}
-compdef _harness harness`,
-  fish: `function __harness_complete
-  set -l words (commandline -opc)
-  $words[1] --complete (commandline -ct) $words[2..-1] 2>/dev/null
-end
-complete -c harness -a '(__harness_complete)'`,
-};
 
 export const command = defineCommand({
   name: "completion",
-  positionals: [{ name: "SHELL", summary: "Which shell", required: true, choices: Object.keys(scripts) }],
+  positionals: [{ name: "SHELL", summary: "Which shell. Default: $SHELL", choices: ["bash", "zsh", "fish"] }],
   options: {},
   examples: [
     {
@@ -35,8 +12,13 @@ export const command = defineCommand({
     },
     { command: "completion fish > ~/.config/fish/completions/harness.fish", does: "installs completion for fish" },
   ],
-  run({ positionals: [shell = ""] }, io) {
-    io.stdout(`${scripts[shell]}\n`);
+  run({ positionals: [shell] }, io) {
+    // yargs chooses its script by this variable.
+    if (shell !== undefined) process.env.SHELL = shell;
+    yargs()
+      .scriptName("harness")
+      .completion()
+      .parseSync(["completion"], {}, (_error, _argv, script) => io.stdout(script));
     return 0;
   },
 });

@@ -1,5 +1,5 @@
 import { describeSweepPlan } from "../../../reports/summary/sweep.ts";
-import { completeLockOptions, lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
+import { listEffectiveLockOptions, lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
 import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -42,7 +42,7 @@ export const command = defineCommand({
       does: "prints the plan for your own faults, without running it",
     },
   ],
-  complete: (options, context) => completeLockOptions(options, { ...context, argv: [] }).options,
+  complete: (options, context) => listEffectiveLockOptions(options, { ...context, argv: [] }),
   async run({ options, file }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
     const request = await makeLockRequest(options, context);

@@ -32,7 +32,7 @@ import {
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
-import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
@@ -151,7 +151,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
 }
 
 /** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
-export function completeLockOptions(
+function completeLockOptions(
   given: LockOptions,
   context: CommandRequestContext,
 ): { options: LockOptions; adjustments: string[] } {
@@ -172,6 +172,19 @@ export function completeLockOptions(
     options: { ...options, values: optionsForSweepStep(options.values, options.values.sweep?.values?.[0]) },
     adjustments,
   };
+}
+
+/** The options for `--print-config`: also those whose defaults depend on the queue. */
+export function listEffectiveLockOptions(given: LockOptions, context: CommandRequestContext): LockOptions {
+  const { options } = completeLockOptions(given, context);
+  const { values, origins } = options;
+  const locks = values.lock.map((text) => findWorkload("lock", text, baseFolderOfOption(origins.lock, context)));
+  const queue = findQueue(options, locks, baseFolderOfOption(origins.queue, context));
+  return withOptionDefaults(lockOptionTable, options, {
+    queue: queue.ref.name,
+    ack: acknowledgement(options, queue),
+    claimInterval: formatDurationMs(defaultClaimIntervalMs(values.visibility)),
+  });
 }
 
 const isTtlSearch = ({ sweep }: LockOptionValues): boolean => sweep?.of === "ttl" && sweep.values === undefined;

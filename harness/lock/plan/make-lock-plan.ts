@@ -19,7 +19,7 @@ import { lockName } from "./lock-name.ts";
 import { jobHandlerKindOf, MAIN_BASELINE, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
-const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
+export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
 /** The input for planning a lock run: its option values, and the modules and faults that they name. */
 export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDoneMarker" | "queue" | "job" | "checks"> {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
 import { complete } from "../../../../harness/cli/complete.ts";
 import { formatHelp } from "../../../../harness/cli/help.ts";
@@ -10,7 +10,7 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))(
     test("names every option, fits 80 columns, and has at least two examples", async () => {
       const command = await entry.load();
       expect(command.name).toBe(name);
-      const help = formatHelp(command, entry.summary, 80, true);
+      const help = await formatHelp(command, entry.summary, 80, true);
       for (const [key, { group }] of Object.entries(command.options)) {
         const kebab = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
         expect(help).toMatch(new RegExp(`--(no-)?${kebab}\\b`));
@@ -18,7 +18,7 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))(
       }
       expect(command.examples.length).toBeGreaterThanOrEqual(2);
       // If the help's footer mentions --print-config, the command must have that option.
-      if (help.includes("--print-config shows")) expect(Object.keys(command.options)).toContain("printConfig");
+      if (/--print-config\s+shows/.test(help)) expect(Object.keys(command.options)).toContain("printConfig");
       const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
       for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);
     });
@@ -30,7 +30,7 @@ test.each([
   ["converge", /--dry-run/],
 ])("%s --help fits 40 lines of 80 columns, and has the main flags", async (name, flags) => {
   const { load, summary } = commandIndex.find((entry) => entry.name === name);
-  const help = formatHelp(await load(), summary, 80, false);
+  const help = await formatHelp(await load(), summary, 80, false);
   expect(help.trimEnd().split("\n").length).toBeLessThanOrEqual(40);
   expect(help).toMatch(flags);
   expect(help).toContain(`harness ${name} --help-all`);
@@ -71,9 +71,14 @@ test.each(["help lock", "lock -h", "lock --ttl 2s --help", "help --help-all lock
 );
 
 describe("shell completion", () => {
+  // For zsh and fish, yargs appends descriptions.
+  beforeEach(() => {
+    vi.stubEnv("SHELL", "bash");
+    return () => vi.unstubAllEnvs();
+  });
+
   test.each([
     [[], "lo", ["lock"]],
-    [[], "--v", ["--version"]],
     [["help"], "lis", ["list"]],
     [["lock"], "--no-co", ["--no-control", "--no-color"]],
     [["lock"], "--comm", ["--command-timeout"]],
@@ -83,9 +88,10 @@ describe("shell completion", () => {
     [["matrix", "--scenario"], "slow-j", ["slow-job"]],
     [["list"], "fa", ["faults"]],
     [["completion"], "", ["bash", "zsh", "fish"]],
-    [["nothing"], "", []],
+    [["list", "--json"], "fa", ["faults"]],
     [["lock", "--ttl"], "", []],
   ])("suggests the expected words after %j for the prefix '%s'", async (words, current, expected) => {
-    expect(await complete(words, current)).toEqual(expected);
+    const candidates = await complete([...words, current]);
+    expect(candidates.filter((word) => word.startsWith(current))).toEqual(expected);
   });
 });

@@ -167,8 +167,8 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
     expect(followed).toBeGreaterThan(0);
   });
 
-  test("harness app --help lists each mode with its summary", () => {
-    expect(formatHelp(appCommand, "", 200, false)).toMatch(new RegExp(`${name} +${mode.summary}`));
+  test("harness app --help lists each mode with its summary", async () => {
+    expect(await formatHelp(appCommand, "", 200, false)).toMatch(new RegExp(`${name} +${mode.summary}`));
   });
 
   test.each([
