@@ -6,9 +6,10 @@
 //   --out DIR       where everything goes (default ci-results): report.html, and baseline/ for the next run
 //   --lock DIR      the folder of a lock safety run that was made already
 //   --short         a few seconds of each: shows that it works, too little to find a regression
+//   --allow-inconclusive  interleaved runs may pass without ruling out a slowdown of 5%
 //
 // Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new failures, and a lock
-// that is slower than its references explain. A shared runner is rarely quiet enough to rule out 5%, so interleaved runs may be inconclusive.
+// that is slower than its references explain.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -22,6 +23,7 @@ const { values } = parseArgs({
     baseline: { type: "string" },
     out: { type: "string", default: "ci-results" },
     lock: { type: "string" },
+    "allow-inconclusive": { type: "boolean", default: false },
     short: { type: "boolean", default: false },
   },
 });
@@ -32,6 +34,7 @@ const bin = join(root, "dist/harness/cli/bin.js");
 // One seed for the safety and convergence runs, so that they can be compared with those of the base branch.
 const seed = "20260101";
 const [pairs, round] = values.short ? ["2", "300ms"] : ["14", "2s"];
+const tolerance = values["allow-inconclusive"] ? ["--allow-inconclusive"] : [];
 const reporters = ["--reporter", "terminal,html,markdown,github"];
 
 rmSync(join(out, "runs"), { recursive: true, force: true });
@@ -39,12 +42,12 @@ mkdirSync(join(out, "baseline"), { recursive: true });
 const steps = [];
 
 step("Performance of the lock, base and head interleaved", "turns-lock", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, "--allow-inconclusive"],
+  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, ...tolerance],
   "--common",
   "lock --rate 6000 --faults none --job-time constant(2ms) --workers 2 --lock set-nx",
 ]);
 step("Performance of convergence, base and head interleaved", "turns-converge", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, "--allow-inconclusive"],
+  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, ...tolerance],
   "--common",
   "converge --crdt document --threads 1",
   ...["--threshold", "schedules=5"],

@@ -42,7 +42,8 @@ jobs:
           run=$(gh run list --workflow compare.yml --branch "$BASE_BRANCH" --status success --limit 1 --json databaseId --jq '.[0].databaseId')
           if [ -n "$run" ]; then gh run download "$run" --name baseline --dir baseline || true; fi
       - name: Compare
-        run: npm run ci:compare -- --base "$RUNNER_TEMP/base" --baseline baseline --out ci-results
+        # A shared runner is rarely quiet enough to rule out a slowdown of 5%.
+        run: npm run ci:compare -- --base "$RUNNER_TEMP/base" --baseline baseline --out ci-results --allow-inconclusive
       - name: The report, one HTML file
         if: always()
         uses: actions/upload-artifact@v6

@@ -47,6 +47,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
   expect(JSON.stringify(real.compare)).not.toContain("compare --run");
   expect(JSON.stringify(real.compare)).toContain("harness lock --");
   expect(JSON.stringify(real.compare)).not.toContain("--virtual");
+  expect(JSON.stringify(real.compare)).not.toMatch(/harness compare [^\\]*--allow-inconclusive/);
   // Execute the virtual-time workflow, so that the test does not depend on the machine's speed.
   const { on, defaults, jobs } = await writeWorkflow("--virtual");
   expect(on.push.branches).toEqual(["trunk"]);

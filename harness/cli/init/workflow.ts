@@ -173,8 +173,8 @@ function listCompareSteps(
       `  echo "The base cannot test ${subject.name}, so nothing was compared." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
       "  exit 0",
       "fi",
-      "# A shared runner can be too noisy for a clear result. On a dedicated runner, remove --allow-inconclusive.",
-      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --allow-inconclusive --out harness-results ${REPORTS}`,
+      "# Exit code 2 means that the result is inconclusive. Run the job again, or accept that with --allow-inconclusive.",
+      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --out harness-results ${REPORTS}`,
     );
   };
   return [
