@@ -181,7 +181,7 @@ test("a lock library's console output in virtual time does not appear in Holdfas
 
 test.each([
   ["withLock(name, ttlMs, work)", 0, /PASSED +Use --ttl \d+s with lock\.fixed\./],
-  ["withLock(name, 30000, work)", 2, /sets its own TTL/],
+  ["withLock(name, 30000, work)", 2, /UNKNOWN +Not tested: choice of TTL\.\s.*sets its own TTL/s],
 ])("--sweep ttl answers for %s", async (call, expectedCode, expected) => {
   const lock = join(import.meta.dirname, "../../examples/lock/lock.fixed.ts");
   const args = ["lock", "--lock", lock, "--call", call, "--job-time", "1s-8s", "--sweep", "ttl", "--seed", "1"];

@@ -19,6 +19,7 @@ import {
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
 import { assembleSweep, groupSweepPointsByLock, mergeSweepPoints } from "../../results/sweep.ts";
 import { findShortestSafeTtlMs, ignoresTtl } from "../../results/ttl.ts";
+import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -53,12 +54,16 @@ export async function recordSweep(sweep: PlannedSweep, tools: SweepRunContext): 
   return recorder.result(run.interruption());
 }
 
-function explainMissingTtls({ ttls = [], points }: ParameterSweep): string[] {
-  return ttls.flatMap(({ arm, ttlMs }) => {
-    if (ttlMs !== null) return [];
-    return ignoresTtl(points.filter(({ name }) => name === arm))
-      ? `${arm} sets its own TTL, so no other one was tested. Pass it the TTL, for example as ttlMs in --call.`
-      : `None of the TTLs was safe for ${arm}. To try longer ones, list them: --sweep ttl=5min,10min.`;
+/** A row for each lock about which a sweep of the TTL gave no answer. Its other properties keep their results. */
+function listUnansweredTtls({ of, ttls = [], points }: ParameterSweep): Property[] {
+  if (of !== "ttl") return [];
+  return [...groupSweepPointsByLock(points)].flatMap(([arm, own]): Property[] => {
+    const row = { name: "choice of TTL", arm, state: "not tested" } as const;
+    if (ignoresTtl(own))
+      return [{ ...row, message: `${arm} sets its own TTL. Pass it the TTL, for example as ttlMs in --call.` }];
+    return ttls.some((one) => one.arm === arm && one.ttlMs === null)
+      ? [{ ...row, message: `None of the TTLs was safe for ${arm}. To try longer ones: --sweep ttl=5min,10min.` }]
+      : [];
   });
 }
 
@@ -111,7 +116,7 @@ class SweepRecorder {
     const { of } = this.sweep;
     const sweep = { ...assembleSweep(of, this.points), ttls, stored: stored?.value };
     if (!stored) return { ...this.tools.unfinished(interrupted), sweep };
-    const doubts = [...new Set([...judged.flatMap((part) => part.doubts ?? []), ...explainMissingTtls(sweep)])];
+    const doubts = [...new Set(judged.flatMap((part) => part.doubts ?? []))];
     const whole = {
       ...stored.result,
       ...this.tools.run.envelope(),
@@ -123,7 +128,7 @@ class SweepRecorder {
       doubts: doubts.length > 0 ? doubts : undefined,
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
-    const properties = mergePropertyResults(rows);
+    const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep)];
     // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not test its jobs.
     const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
     const untested = judged.flatMap(({ value, properties = [] }) =>
