@@ -141,27 +141,18 @@ function barePythonP50Ms(python: string): Promise<number> {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers and the bare loop on the user's module combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
+    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
     const bare: number[] = [];
-    const called: number[] = [];
-    const calledBare: number[] = [];
     for (let round = 0; round < ROUNDS; round += 1) {
-      // The order of the two locks alternates between rounds.
-      const locks = round % 2 === 0 ? ["set-nx", AS_WRITTEN] : [AS_WRITTEN, "set-nx"];
-      const load = ["--rate", "max", "--duration", `${SATURATION_SECONDS}s`];
-      const { arms } = await harnessLock([...load, "--lock", locks.join(), "--call", CALL]);
-      const cyclesOf = (lock: string) => arms[locks.indexOf(lock)]?.cyclesPerSecond ?? Number.NaN;
-      ours.push(cyclesOf("set-nx"));
-      called.push(cyclesOf(AS_WRITTEN));
+      ours.push(await harnessCyclesPerSecond(["--lock", "set-nx"]));
       peer.push(await benchmarkCyclesPerSecond());
       bare.push(await bareCyclesPerSecond("bare-saturation.mjs"));
-      calledBare.push(await bareCyclesPerSecond("bare-call.mjs"));
     }
     const against = (others: number[]) => median(ours) / median(others);
-    const perSecond = (values: number[]) => `${Math.round(median(values)).toLocaleString("en")} cycles/s`;
+    const perSecond = (values: number[]) => formatCycles(median(values));
     return [
       {
         name: "acquire and release",
@@ -177,16 +168,37 @@ export const saturation: Benchmark = {
         ratio: against(bare),
         goal: { atLeast: 1 },
       },
-      {
-        name: "a user's module through --call",
-        measured: perSecond(called),
-        peer: `bare loop ${perSecond(calledBare)}`,
-        ratio: median(called) / median(calledBare),
-        goal: { atLeast: 0.9 },
-      },
     ];
   },
 };
+
+/** Checks that `--call` measures a user's lock at its own speed. */
+export const saturationThroughCall: Benchmark = {
+  name: "saturation through --call",
+  method: "`--rate max` with 4 workers on a user's module. The peer calls that module in a bare loop",
+  async run() {
+    const figures: Figure[] = [];
+    for (let run = 1; run <= ROUNDS; run += 1) {
+      const ours = await harnessCyclesPerSecond(["--lock", AS_WRITTEN, "--call", CALL]);
+      const bare = await bareCyclesPerSecond("bare-call.mjs");
+      figures.push({
+        name: `run ${run}`,
+        measured: formatCycles(ours),
+        peer: `bare loop ${formatCycles(bare)}`,
+        ratio: ours / bare,
+        goal: { atLeast: 0.9 },
+      });
+    }
+    return figures;
+  },
+};
+
+const formatCycles = (perSecond: number): string => `${Math.round(perSecond).toLocaleString("en")} cycles/s`;
+
+async function harnessCyclesPerSecond(lock: string[]): Promise<number> {
+  const result = await harnessLock(["--rate", "max", "--duration", `${SATURATION_SECONDS}s`, ...lock]);
+  return lockArm(result).cyclesPerSecond ?? Number.NaN;
+}
 
 /** Checks that the reported acquire latency is that of the lock, and not Holdfast's overhead. */
 export const acquireTail: Benchmark = {

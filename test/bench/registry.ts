@@ -16,7 +16,15 @@ import { exampleSearches } from "./example-searches.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
-import { acquireTail, mainJob, observerEffect, pythonLock, pythonVerdict, saturation } from "./lock.ts";
+import {
+  acquireTail,
+  mainJob,
+  observerEffect,
+  pythonLock,
+  pythonVerdict,
+  saturation,
+  saturationThroughCall,
+} from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { ownLock } from "./own-lock.ts";
 import { postgres } from "./postgres.ts";
@@ -39,6 +47,7 @@ export const benchmarks: readonly Benchmark[] = [
   pythonVerdict,
   mainJob,
   saturation,
+  saturationThroughCall,
   loadGenerator,
   app,
   realRun,

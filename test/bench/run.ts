@@ -12,7 +12,15 @@ import { isShort } from "./size.ts";
 
 const PAGE = "docs/benchmarks.md";
 /** The benchmarks that are useful to users, in the order in which docs/benchmarks.md lists them. */
-const ON_PAGE = ["main job", "acquire latency", "saturation", "own lock", "converge: defineReplicas", "start-up"];
+const ON_PAGE = [
+  "main job",
+  "acquire latency",
+  "saturation",
+  "saturation through --call",
+  "own lock",
+  "converge: defineReplicas",
+  "start-up",
+];
 
 const names = benchmarks.map(({ name }) => name);
 const words = process.argv.slice(2);
