@@ -302,3 +302,12 @@ test("a run says that it tested an example, until the example is edited", async 
   writeFileSync(file, readFileSync(file, "utf8").replaceAll("stock", "likes"));
   expect(await run()).not.toContain("an example");
 });
+
+test("a CRDT without a merge function is found by its file name, unless it wraps a library", async () => {
+  const scan = async (source) => {
+    const cwd = project({ "src/crdt.ts": `${source} export class Engine { applyOperation(operation) {} }` });
+    return formatScan(await scanProject(cwd), cwd);
+  };
+  expect(await scan("")).toContain("A hand-written CRDT, in src/crdt.ts");
+  expect(await scan('import * as Y from "yjs";')).not.toContain("hand-written CRDT, in");
+});

@@ -10,6 +10,7 @@ const CRDT_TYPE = /lww|\b(g|pn|or|2p|mv).?(counter|set|map|register)\b/i;
 /** Tells a CRDT's merge from one of settings or of sorted lists. */
 const CRDT_WORD =
   /crdt|last.?writer?.?wins|(vector|logical).?clock|version.?vector|lamport|\bhlc\b|tombstone|replica(?![tb])/i;
+const CRDT_LIBRARY = /["'](yjs|@automerge\/|loro-crdt)/;
 const MERGE = /^merge|Merge$|^join$/;
 const CREATE = /^(create|make|new|empty|init|zero)/;
 const WRITE = /^(inc|dec|add|set|put|remove|del|insert|update|write|assign|enable|disable|push|append|edit|tick)/;
@@ -47,7 +48,8 @@ export function findCrdts(owner: Package): Suggestion[] {
     .map(({ file, program, crdt }) => suggestTest(owner, file, program, crdt));
   if (drafts.length > 0) return drafts;
   return sources
-    .filter(({ name }) => CRDT_TYPE.test(basename(name)))
+    .filter(({ name }) => CRDT_TYPE.test(basename(name)) || /^crdts?\./i.test(basename(name)))
+    .filter(({ text }) => !CRDT_LIBRARY.test(text) && /\b(class|function)\b|=>/.test(text))
     .map((file) => ({
       title: "A hand-written CRDT",
       file,
