@@ -11,8 +11,7 @@ import type { AdapterFacts } from "./threads/replica-worker.ts";
 import type { Coverage } from "./world/coverage.ts";
 
 /** The outcome of a `harness converge` run: the verdict, the results per CRDT, and the counterexample files. */
-export interface ConvergeRun
-  extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "baseline"> {
+export interface ConvergeRun extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "baseline"> {
   mode: PlanWithDefaults["mode"];
   seed: number;
   threads: number;
