@@ -99,8 +99,6 @@ const crashStepSchema = z.object({
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
   /** How long the job remained stored while replacement workers ran uninterrupted, or how long a call waited for a reply, by the workers' clock. */
   waitedMs: z.number().optional(),
-  /** For a job that ran again after a crash: the replacement worker's last commands before the repeated side effect was observed. */
-  redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
   /** Why the outcome does not fail the run: `--guarantee` allows it, the gap is inside the queue library, or the worker could not know that its call had arrived. */
@@ -202,6 +200,8 @@ export const appResultSchema = z.object({
           timeline: z.array(timelineEntrySchema),
           source: sourceExcerptSchema.optional(),
           notes: z.array(z.string()),
+          /** Where the job first differs from its run without the fault, and that step's index in `timeline`. */
+          contrast: z.object({ text: z.string(), step: z.int().optional() }).optional(),
           fix: z.string().optional(),
         })
         .optional(),

@@ -12,6 +12,8 @@ export const timelineEntrySchema = z.object({
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
   text: z.string(),
   reply: z.string().optional(),
+  /** For a job's command: its reply in the run without a fault. Absent if that run did not send it. */
+  replyWithoutFault: z.string().optional(),
   /** `file:line` of the call that sent the command, or of the error. */
   place: z.string().optional(),
   /** Describes the fault that hit this command. */

@@ -30,7 +30,10 @@ function describeCommand({ text, reply }: TimelineEntry): string {
   return isError ? `${describe(undefined)} → ${reply}` : describe(reply);
 }
 
-function describeEntry(entry: TimelineEntry): DefectStep[] {
+const describeMark = ({ reply, replyWithoutFault }: TimelineEntry): string =>
+  reply === replyWithoutFault ? "as after a success" : "the first difference";
+
+function describeEntry(entry: TimelineEntry, isMarked: boolean): DefectStep[] {
   const { atMs, process: actor, kind, text, fault, place, isSentAgain } = entry;
   const step = { atMs, actor, place };
   if (kind === "violation") return [];
@@ -43,7 +46,7 @@ function describeEntry(entry: TimelineEntry): DefectStep[] {
     ...step,
     text: `${kind === "reply" ? "gets the reply: " : ""}${describeCommand(entry)}`,
     ...(entry.reply === "accepted" && { isEffect: true }),
-    note: isSentAgain ? "sent again" : undefined,
+    note: isMarked ? describeMark(entry) : isSentAgain ? "sent again" : undefined,
     isContext: place !== undefined && !isUserCode(place) && /^EVAL /.test(describeCommand(entry)) && !fault,
   };
   if (fault === undefined) return [command];
@@ -87,5 +90,8 @@ function moveKillsAfterCommands(timeline: readonly TimelineEntry[]): TimelineEnt
   return entries;
 }
 
-export const describeTimelineSteps = (timeline: readonly TimelineEntry[]): DefectStep[] =>
-  foldRepeatedSteps(foldTransactions(moveKillsAfterCommands(timeline).flatMap(describeEntry)));
+/** @param markedAt the index of the entry that the finding's contrast refers to */
+export function describeTimelineSteps(timeline: readonly TimelineEntry[], markedAt?: number): DefectStep[] {
+  const steps = moveKillsAfterCommands(timeline).flatMap((entry, at) => describeEntry(entry, at === markedAt));
+  return foldRepeatedSteps(foldTransactions(steps));
+}

@@ -11,13 +11,14 @@ export function listWorkerDefects(findings: AppResult["findings"], subject: stri
     `${check} ${story?.fix ?? (story?.notes.join() || message)}`;
   return [...groupBy(findings, identify).values()].map((same) => {
     const { message, story, replay } = same[0]!;
-    const { timeline = [], source, notes = [], fix } = story ?? {};
+    const { timeline = [], source, notes = [], contrast, fix } = story ?? {};
     const consequences = same.slice(1).map((other) => other.message.replace(/^A job/, "Likewise, a job"));
     return {
       title: message.replace(/\.$/, ""),
       place: source?.place,
       sources: source && [source],
-      steps: describeTimelineSteps(timeline),
+      steps: describeTimelineSteps(timeline, contrast?.step),
+      contrast: contrast?.text,
       notes: [notes.join(" "), ...consequences].filter(Boolean),
       fix,
       replay,

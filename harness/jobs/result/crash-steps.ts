@@ -54,18 +54,6 @@ export function suggestFix(step: FailedStep, library?: string, wasRedelivered = 
     : `Put the writes on both sides of the crash in ${atomically}. If they go to different servers, make each idempotent, and mark the job as done last.`;
 }
 
-/** Shows both deliveries of a repeated job, by the commands that the workers sent. */
-function explainRepeat(step: CrashStep, steps: readonly CrashStep[]): string[] {
-  const { redeliveryCommands } = step;
-  const writes = steps
-    .slice(0, steps.indexOf(step) + 1)
-    .flatMap(({ after, changed }) => (changed.length > 0 ? after : []));
-  return [
-    ...(writes.length > 0 ? [`Before the kill, the workers had sent ${writes.join(", ")}.`] : []),
-    ...(redeliveryCommands ? [`A new worker sent ${redeliveryCommands.join(", ")}, and repeated the work.`] : []),
-  ];
-}
-
 function explainLoss(plan: AppPlan, { storedIn = [], waitedMs }: CrashStep): string[] {
   if (storedIn.length === 0) return ["Holdfast could not identify a key or table that still holds the job."];
   const waited =
@@ -81,13 +69,12 @@ function explainLoss(plan: AppPlan, { storedIn = [], waitedMs }: CrashStep): str
   ];
 }
 
-/** Explains a crash at one of the job's steps by its queue's commands, which the finding's timeline omits. */
+/** Says between which steps a crash does this harm, and where the job is afterwards. */
 export function explainCrashInQueue(plan: AppPlan, step: CrashStep, steps: readonly CrashStep[]): string[] {
   const { outcome } = step;
   if (!steps.includes(step)) return [];
   return [
     `The worker was killed ${locateCrash(step, steps)}.`,
-    ...(outcome === "repeated" && !affectsOnlyData(step) ? explainRepeat(step, steps) : []),
     ...(outcome === "lost" || outcome === "half-done" ? explainLoss(plan, step) : []),
   ];
 }

@@ -1,8 +1,8 @@
-// Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps, and otherwise gives no advice.
+// Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps or in its difference from the passing run.
 // test/long/job-advice.test.ts has a broken worker, its fix and a decoy for each.
-import { isReadOnly } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { nameOnceFile } from "../../service/providers/advice.ts";
+import { isCall, isDifferent, mayWrite, splitAtFault } from "./contrast.ts";
 import type { FailedStep } from "./crash-steps.ts";
 
 const markAfterwards = ({ text }: TimelineEntry): string =>
@@ -25,22 +25,15 @@ const CLOSE_THEN_EXIT =
 const readTarget = ({ text }: TimelineEntry): string | undefined =>
   /\b(?:INTO|UPDATE|FROM) +"?([\w.]+)/i.exec(text)?.[1] ?? text.split(" ", 2)[1];
 
-const mayWrite = ({ text }: TimelineEntry): boolean => !isReadOnly(text.split(" ", 1)[0]!) && !/^SELECT/i.test(text);
-
 export const isRedelivered = ({ timeline = [] }: FailedStep): boolean =>
   timeline.some(({ process }) => process !== timeline[0]!.process);
 
-/** Finds the write from before the fault at which the job's retry stopped: the retry's last command used the same key or table. */
+/** Finds the write from before the fault at which the job's retry stopped: a reply about that key or table differs, and no call follows. */
 function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undefined {
-  const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);
-  const commands = (entries: TimelineEntry[]) => entries.filter(({ kind }) => kind === "command");
-  const last = commands(timeline.slice(faultAt + 1)).findLast(
-    ({ text }) => !/^(DEL|UNLINK|COMMIT|ROLLBACK)\b/i.test(text),
-  );
-  if (faultAt < 0 || !last || last.fault) return undefined;
-  return commands(timeline.slice(0, faultAt)).findLast(
-    (early) => mayWrite(early) && readTarget(early) === readTarget(last),
-  );
+  const { before, after } = splitAtFault(timeline);
+  const last = after.findLast((entry) => isDifferent(entry) || isCall(entry));
+  if (!last || isCall(last)) return undefined;
+  return before.findLast((early) => mayWrite(early) && readTarget(early) === readTarget(last));
 }
 
 /** Whether the retries after two crashes both stopped at the same earlier write, such as a lock. Both then show one mistake. */

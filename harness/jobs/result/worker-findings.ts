@@ -9,6 +9,7 @@ import { chooseJobFix, formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
 import { MIN_OUTAGE_MS } from "../stepped/live-faults.ts";
 import { MAX_SILENCE_MS } from "../stepped/slow-provider.ts";
+import { contrastWithPassingJob } from "./contrast.ts";
 import {
   doubtLogLine,
   explainCrashInQueue,
@@ -99,6 +100,7 @@ export function explainWorkerFailure(
     .join(", ");
   const ofQueue = blameQueue(fault, step, library);
   const isOfContent = outcome === "key reused" || outcome === "wrong content";
+  const contrast = contrastWithPassingJob(timeline, outcome);
   const notes = [
     ...(effects && !isOfContent ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
     ...explainRepeatedCall(step),
@@ -121,9 +123,10 @@ export function explainWorkerFailure(
     ...kind,
     message: `${formatJobTitle(outcome as Harm, describeCause(fault, step))}.`,
     story: {
-      timeline: timeline.slice(0, MAX_STEPS),
+      timeline: timeline.slice(0, Math.max(MAX_STEPS, (contrast?.step ?? 0) + 1)),
       source,
       notes,
+      contrast,
       fix: ofQueue ? undefined : chooseFix(fault, step, plan, library),
     },
   };

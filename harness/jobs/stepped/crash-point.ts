@@ -194,7 +194,7 @@ export class CrashPointTester {
 
   private findOutcome(state: CrashState, recovery: Recovery, isLate: boolean): Omit<CrashStep, "after" | "changed"> {
     const { recording } = this.job;
-    const { snapshots, blocksQueue, redeliveryCommands, waitedMs } = recovery;
+    const { snapshots, blocksQueue, waitedMs } = recovery;
     const last = snapshots.at(-1)!;
     const { missing, repeated, changed, reused } = this.judge.compare(state, recovery);
     if (reused.length > 0) return { outcome: "key reused", ...describeDifferences(reused.slice(0, 1)) };
@@ -213,7 +213,6 @@ export class CrashPointTester {
       outcome: "repeated",
       ...describeDifferences(repeated),
       keyWindowMs: forgotten?.effect?.providerKey?.windowMs,
-      redeliveryCommands,
       ...(this.repeatsEarlierCalls(state, repeated) && { repeatsEarlierCalls: true }),
     };
   }

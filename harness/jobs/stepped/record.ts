@@ -4,7 +4,6 @@ import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { toKeyTableName } from "../../service/data/outcome.ts";
 import { CRASH_IDS, REDELIVERED_ID } from "../../service/plan.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import { isBrieflyDelayed, listKnownJobs } from "../../service/queues/known-jobs.ts";
@@ -138,12 +137,8 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
   // A job that this job enqueues is its own work, even though the library stores it.
   const followUps = await listFollowUpQueues(deployment.data.redis, queued.keys);
-  const queues = listChangedData(empty, queued);
-  const written = states
-    .flatMap(({ changed }) => changed)
-    .filter((place) => !queues.includes(place) || testbed.job?.data.includes(toKeyTableName(place)));
   testbed.timeline.followUpQueues = followUps;
-  await testbed.timeline.learn(written, library?.owns);
+  await testbed.timeline.learn(listChangedData(empty, queued), library?.owns);
   return {
     timeline: testbed.timeline.read("worker-1"),
     empty,

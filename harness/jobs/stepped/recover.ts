@@ -20,7 +20,7 @@ import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { addJob } from "./source/producer.ts";
-import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
+import { listWriteKinds } from "./stepper.ts";
 import { hasOwnData, isHeldByRedeliveringLibrary, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
@@ -43,8 +43,6 @@ export interface Recovery extends Aftermath {
   lacksStalledCheck?: boolean;
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
-  /** The last commands of the new worker that did the job. */
-  redeliveryCommands?: string[] | undefined;
   /** Whether the job was still unfinished at the deadline of `--recover-within`. */
   isLate?: boolean;
   /** True if the crash blocked the queue, so that even a newly added job was never executed. */
@@ -153,7 +151,6 @@ export class CrashRecovery {
         ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
       );
       recovery.lacksStalledCheck = recovery.lacksStalledCheck !== false && this.lacksStalledCheck(end);
-      recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
     };
     const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
       await testbed.restartAt(crashMs + period.fromMs, {

@@ -11,7 +11,6 @@ import type { JobEffect } from "./snapshot.ts";
 const REPLY_TIMEOUT_MS = 2_000;
 /** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
 const MAX_STDOUT_LAG_MS = 10;
-const MAX_SHOWN_COMMANDS = 5;
 const MAX_STATEMENT_LENGTH = 240;
 
 export interface JobStep {
@@ -146,15 +145,3 @@ function nameCommands(texts: readonly string[]): string[] {
 
 const describeCommands = (texts: readonly string[]): string =>
   redactAndTruncate([...new Set(nameCommands(texts))].join(", ").replace(/, EXEC$/, ""), 60);
-
-/** Names the last commands that a worker had sent when its latest effect was observed. Undefined if no effect can be attributed to a worker. */
-export function listCommandsUpToEffect({ traffic, effects }: Deployment): string[] | undefined {
-  const { entries } = traffic.log;
-  const effect = entries.find(({ kind, atMs }) => kind === "life" && atMs === effects.lastMs);
-  if (!effect) return undefined;
-  const texts = entries
-    .slice(0, entries.indexOf(effect))
-    .flatMap(({ kind, process, text }) => (kind === "command" && process === effect.process ? text : []));
-  const newestFirst = [...new Set(nameCommands(texts).reverse())];
-  return newestFirst.length > 0 ? newestFirst.slice(0, MAX_SHOWN_COMMANDS).reverse() : undefined;
-}
