@@ -191,7 +191,8 @@ export const appResultSchema = z.object({
        */
       isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
-      /** For a finding of a timed trial: the advice, and the user's code at the places in its evidence. */
+      /** For a finding of a timed trial: how a job without a fault differs, the advice, and the user's code at the places in its evidence. */
+      contrast: z.string().optional(),
       fix: z.string().optional(),
       sources: z.array(sourceExcerptSchema).optional(),
       /** The evidence for a finding of the worker test, whose `message` is a title. */

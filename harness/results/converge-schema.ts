@@ -128,8 +128,14 @@ const convergeFailureSchema = z.object({
     .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
     .optional(),
   harm: harmedValueSchema.optional(),
-  /** The index of a step without which the run passes, and the first view that differs: `before` in that run, `after` in this one. */
-  contrast: z.object({ step: z.int(), view: viewChangeSchema.extend({ region: z.int() }).optional() }).optional(),
+  /** The index and event of a step without which the run passes, and the first view that differs: `before` in that run, `after` in this one. */
+  contrast: z
+    .object({
+      step: z.int(),
+      event: z.string().optional(),
+      view: viewChangeSchema.extend({ region: z.int() }).optional(),
+    })
+    .optional(),
   /** A replica whose requests in the final sync were all refused, and the last refusal's reason. */
   lockedOut: z.object({ region: z.int(), reason: z.string() }).optional(),
   /** True if a browser answered from its HTTP cache, but the same steps also fail without the cache. */

@@ -35,7 +35,7 @@ export function listAppDefects(result: AppResult): Defect[] {
     // The result's reason and advice describe its first finding, unless known findings have changed the order.
     const isFirst = index === 0 && ofSteps.length === 0;
     const isExplainedByStatus = isFirst && status === "failed" && !known && !redelivery?.counterexample;
-    const { check, fault, fix, sources, isOfOverlap } = same[0]!;
+    const { check, fault, contrast, fix, sources, isOfOverlap } = same[0]!;
     const where = [...new Set(faults)].join("; ");
     const harm = fault === undefined || isOfOverlap ? undefined : titleJobHarm(check, fault === null ? [] : [fault]);
     const notes = isExplainedByStatus ? [statusReason] : defect.notes;
@@ -43,6 +43,7 @@ export function listAppDefects(result: AppResult): Defect[] {
       ...defect,
       title: harm ?? (where ? `${defect.title} (${where})` : defect.title),
       sources,
+      contrast,
       notes: harm && new Set(faults).size > 1 ? [...notes, `It happened in these trials: ${where}.`] : notes,
       // A property stores the output that goes with its first finding, such as that of a failed --check or a crash.
       output: violated.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,

@@ -54,66 +54,6 @@ export function explainCheckOfFinding(finding: { check: string; class: string })
 /** Describes the failure of a built-in CRDT check, worded to follow the data type's name. Undefined for a user-defined check. */
 export const titleOfOracle = (oracle: string): string | undefined => ORACLES.find(({ name }) => name === oracle)?.title;
 
-interface DescribedEvent {
-  /** The event's time in ms, relative to the excerpt's first event. */
-  sinceFirstMs: number;
-  actor: string;
-  what: string;
-  /** The event's attributes, each formatted as `name value`. */
-  facts: string[];
-  note: string | undefined;
-}
-
-interface DescribedEvidence {
-  /** The round, job and key, if all events agree on them. */
-  common: string[];
-  events: DescribedEvent[];
-}
-
-const LONG_KEY = 24;
-
-/** An excerpt of the history in words, in the order of time. */
-export function describeEvidence(evidence: readonly Evidence[]): DescribedEvidence {
-  const common = { round: shared(evidence, "round"), key: shared(evidence, "key"), job: shared(evidence, "job") };
-  const first = evidence[0]?.atNs ?? 0;
-  // Abbreviate a long key to its last segment in the event lines, because the heading shows the full key.
-  const key = String(common.key ?? "");
-  const end = key.length > LONG_KEY ? /:[^:]+$/.exec(key)?.[0] : undefined;
-  const brief = (text: string) => (end === undefined ? text : text.split(key).join(`…${end}`));
-  const events = evidence.map((event) => ({
-    sinceFirstMs: (event.atNs - first) / 1e6,
-    actor: nameActor(event),
-    what: brief(describeEvent(event)),
-    facts: factsOf(event, {
-      withJob: common.job === undefined,
-      withKey: common.key === undefined,
-      withToken: isTokenOfRedis(event, evidence),
-    }),
-    note: event.note === undefined ? undefined : brief(escapeAndTruncate(event.note, 400)),
-  }));
-  const named = Object.entries(common).flatMap(([name, value]) =>
-    // Round 0 marks events from a virtual-time search, so it is not shown.
-    value === undefined || value === 0 || (name === "job" && value === common.key)
-      ? []
-      : [`${name} ${escapeAndTruncate(String(value), 80)}`],
-  );
-  return { common: named, events };
-}
-
-/**
- * Whether an event's lock token is worth showing. False if the traced Redis commands never use the token, as with the
- * placeholder recorded for a callback-style lock.
- */
-function isTokenOfRedis({ token = "" }: Evidence, evidence: readonly Evidence[]): boolean {
-  const words = evidence.flatMap(({ detail }) => [detail?.args ?? [], detail?.scriptArgs ?? []].flat()).map(String);
-  return words.length === 0 || words.some((word) => word.includes(token));
-}
-
-function shared(evidence: readonly Evidence[], name: "round" | "key" | "job"): string | number | undefined {
-  const values = new Set(evidence.map((event) => event[name]).filter((value) => value !== undefined));
-  return values.size === 1 ? [...values][0] : undefined;
-}
-
 export function nameActor(event: Evidence): string {
   if (event.op === "witness") return "effect log";
   if (event.op === "fault") return "fault";
@@ -127,77 +67,63 @@ export function nameActor(event: Evidence): string {
 const nameOfWorker = ({ worker, role = "worker" }: { worker: number; role?: unknown }): string =>
   `${escapeAndTruncate(String(role), 40)} ${worker}`;
 
+/** What each call's events mean, by their phase. `info` is a call whose outcome is unknown. */
+const PHRASES: Readonly<Record<string, Record<Evidence["phase"], string>>> = {
+  arrive: {
+    invoke: "adds the job",
+    ok: "the job is in the queue",
+    fail: "could not add the job",
+    info: "may have added the job",
+  },
+  acquire: {
+    invoke: "asks for the lock",
+    ok: "is granted the lock",
+    fail: "acquire failed",
+    info: "cannot know whether it has the lock",
+  },
+  look: {
+    invoke: "checks whether it still owns the job",
+    ok: "confirms that it still owns the job",
+    fail: "finds that the job was redelivered to another worker",
+    info: "could not check whether it still owns the job",
+  },
+  extend: {
+    invoke: "asks to extend",
+    ok: "has extended the lock",
+    fail: "not extended",
+    info: "cannot know whether it was extended",
+  },
+  effect: {
+    invoke: "carries out the effect",
+    ok: "the effect is done",
+    fail: "the effect was refused",
+    info: "the job may have taken effect",
+  },
+  ack: {
+    invoke: "acknowledges the job",
+    ok: "the job is acknowledged",
+    fail: "the acknowledgement failed",
+    info: "cannot know whether it is acknowledged",
+  },
+  release: { invoke: "calls release", ok: "released", fail: "release failed", info: "cannot know whether it released" },
+};
+
 /** Describes a history event as a phrase, such as "adds the job". The caller prints who did it. */
 export function describeEvent(event: Evidence): string {
+  const { op, phase } = event;
   const outcome = event.outcome === undefined ? "" : escapeAndTruncate(event.outcome, 60);
-  switch (event.op) {
-    case "arrive":
-      return byPhase(
-        event,
-        "adds the job",
-        "the job is in the queue",
-        "could not add the job",
-        "may have added the job",
-      );
+  if (op === "acquire" && outcome === "refused") return "is refused the lock";
+  if (op === "look" && outcome.endsWith("done")) return `finds that the job is ${outcome}`;
+  const phrase = PHRASES[op]?.[op === "look" && outcome === "stale" ? "fail" : phase];
+  if (phrase) return phase === "fail" && /^(extend|effect|release)$/.test(op) ? phrase + suffix(outcome) : phrase;
+  switch (op) {
     case "deliver":
       if (event.detail?.request !== undefined) return describeAnswer(event.detail);
       return event.attempt !== undefined && event.attempt > 1
         ? `gets the job, delivery ${event.attempt}`
         : "gets the job";
-    case "acquire":
-      if (event.phase === "ok" && (outcome === "" || outcome === "granted")) return "is granted the lock";
-      if (outcome === "refused") return "is refused the lock";
-      return byPhase(
-        event,
-        "asks for the lock",
-        `acquire: ${outcome}`,
-        "acquire failed",
-        "cannot know whether it has the lock",
-      );
-    case "look":
-      if (outcome === "done" || outcome === "not done") return `finds that the job is ${outcome}`;
-      if (event.phase === "fail" || outcome === "stale") return "finds that the job was redelivered to another worker";
-      return byPhase(
-        event,
-        "checks whether it still owns the job",
-        "confirms that it still owns the job",
-        "",
-        "could not check whether it still owns the job",
-      );
-    case "extend":
-      return byPhase(
-        event,
-        "asks to extend",
-        "has extended the lock",
-        `not extended${suffix(outcome)}`,
-        "cannot know whether it was extended",
-      );
     case "lost":
       return "is told that its lock is lost";
-    case "effect":
-      return byPhase(
-        event,
-        "carries out the effect",
-        "the effect is done",
-        `the effect was refused${suffix(outcome)}`,
-        "the job may have taken effect",
-      );
-    case "ack":
-      return byPhase(
-        event,
-        "acknowledges the job",
-        "the job is acknowledged",
-        "the acknowledgement failed",
-        "cannot know whether it is acknowledged",
-      );
-    case "release":
-      return byPhase(
-        event,
-        "calls release",
-        outcome === "" || outcome === "released" ? "released" : `release: ${outcome}`,
-        `release failed${suffix(outcome)}`,
-        "cannot know whether it released",
-      );
     case "skip":
       return `gives the delivery up${suffix(outcome)}`;
     case "fault":
@@ -261,10 +187,6 @@ function describeTrace(detail: TraceDetail | undefined, worker: string): string 
 /** Removes the prefix that all keys of a run share: `holdfast:lock-20260131T120005Z-k3xq9a:`. */
 export const withoutRunPrefix = (text: string): string => text.replace(/holdfast:[\w-]+:/g, "");
 
-function byPhase(event: Evidence, invoke: string, ok: string, fail: string, info: string): string {
-  return { invoke, ok, fail, info }[event.phase];
-}
-
 function suffix(outcome: string): string {
   return outcome === "" ? "" : ` (${outcome})`;
 }
@@ -300,30 +222,6 @@ const faultWords = new Map([
 
 function textOf(value: unknown): string | undefined {
   return typeof value === "string" ? escapeAndTruncate(value, 80) : undefined;
-}
-
-const tokenMatters = new Set(["acquire", "extend", "release", "lost"]);
-
-function factsOf(
-  event: Evidence,
-  { withJob, withKey, withToken }: { withJob: boolean; withKey: boolean; withToken: boolean },
-): string[] {
-  const facts: string[] = [];
-  if (withJob && event.job !== undefined) facts.push(`job ${escapeAndTruncate(event.job, 60)}`);
-  if (withKey && event.key !== undefined && event.key !== event.job)
-    facts.push(`key ${escapeAndTruncate(event.key, 60)}`);
-  if (withToken && event.token !== undefined && tokenMatters.has(event.op))
-    facts.push(`token ${shortToken(event.token)}`);
-  if (event.fencingToken !== undefined) facts.push(`fence ${event.fencingToken}`);
-  if (event.validUntilMs !== undefined && event.wallMs !== undefined)
-    facts.push(`valid ${formatDuration(event.validUntilMs - event.wallMs)} more`);
-  if (typeof event.detail?.place === "string") facts.push(`at ${escapeAndTruncate(event.detail.place, 200)}`);
-  if (event.error !== undefined) facts.push(`error: ${escapeAndTruncate(event.error, 160)}`);
-  return facts;
-}
-
-function shortToken(token: string): string {
-  return token.length > 12 ? `${escapeAndTruncate(token.slice(0, 8))}…` : escapeAndTruncate(token);
 }
 
 /** The title of a warning, with the time for which its leftover key keeps other workers out. */

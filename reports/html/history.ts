@@ -1,7 +1,8 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
-import { describeEvidence } from "../evidence/describe.ts";
+import { makeShortener } from "../defects/history-steps.ts";
+import { describeEvent, nameActor } from "../evidence/describe.ts";
 import type { FaultSpan } from "../evidence/lanes.ts";
-import { formatMs, formatNumber, plural } from "../format.ts";
+import { escapeAndTruncate, formatMs, formatNumber, plural } from "../format.ts";
 import { eventTimeline } from "./charts/timeline.ts";
 import { html, type Markup } from "./markup.ts";
 
@@ -17,12 +18,14 @@ export const drawHistory = (
 
 function eventList(evidence: readonly Evidence[]): Markup {
   if (evidence.length === 0) return html``;
-  const { common, events } = describeEvidence(evidence.slice(0, maxEvents));
-  const left = evidence.length - events.length;
-  const items = events.map(
-    ({ sinceFirstMs, actor, what, facts, note }, index) =>
-      html`<li data-ms="${sinceFirstMs}"><span class="n">${index + 1}</span><span class="t">${index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`}</span><span class="a">${actor}</span><span class="w">${what}${facts.length > 0 && html` <span class="fact">${facts.join(", ")}</span>`}${note !== undefined && html`<span class="note">← ${note}</span>`}</span></li>`,
-  );
-  const intro = common.length === 0 ? "" : html`<p class="small quiet">All in ${common.join(", ")}.</p>`;
-  return html`<details><summary>Evidence, ${plural(evidence.length, "event")}</summary>${intro}<ol class="events">${items}</ol>${left > 0 && html`<p class="small quiet">${formatNumber(left)} more events are in result.json.</p>`}</details>`;
+  const shorten = makeShortener(evidence);
+  const left = evidence.length - maxEvents;
+  const items = evidence.slice(0, maxEvents).map((event, index) => {
+    const { atNs, job, error, detail, note } = event;
+    const sinceFirstMs = (atNs - evidence[0]!.atNs) / 1e6;
+    const facts = [job && `job ${job}`, typeof detail?.place === "string" && `at ${detail.place}`, error];
+    const fact = escapeAndTruncate(facts.filter(Boolean).join(", "), 400);
+    return html`<li data-ms="${sinceFirstMs}"><span class="n">${index + 1}</span><span class="t">${index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`}</span><span class="a">${nameActor(event)}</span><span class="w">${shorten(describeEvent(event))}${fact && html` <span class="fact">${fact}</span>`}${note !== undefined && html`<span class="note">← ${escapeAndTruncate(shorten(note), 400)}</span>`}</span></li>`;
+  });
+  return html`<details><summary>Evidence, ${plural(evidence.length, "event")}</summary><ol class="events">${items}</ol>${left > 0 && html`<p class="small quiet">${formatNumber(left)} more events are in result.json.</p>`}</details>`;
 }

@@ -14,7 +14,7 @@ describe
       expect([exitCode, outcomes], why).toEqual([1, "safe,lost,safe,repeated,safe"]);
       expect(why).toMatch(/between `LPOP waiting` and `HSET taken 2 \d+`/);
       expect(steps[2].backAfterMs).toBeGreaterThan(600_000);
-      expect(steps[3].redeliveryCommands).toEqual(expect.arrayContaining(["LPOP waiting", "HSET taken"]));
+      expect(steps[1].timeline.map(({ text }) => text)).toEqual(["takes the job", "LPOP waiting", "is killed"]);
       expect(result.limits).toMatchObject([{ message: expect.stringContaining("can be repeated") }]);
       const checked = await startHarness(["check", `harness-results/${result.id}`, "--json"], home);
       expect(JSON.parse(checked.stdout)).toEqual(result);

@@ -28,7 +28,7 @@ test("a lock whose key contains the host name fails across two hosts, in the sea
   const { stdout } = await startHarness(["explore", ...mendable("host in the key"), "--time", "1ms", "--json"], cwd);
   const { defects, findings, margins } = exploreResultSchema.parse(JSON.parse(stdout));
   expect([defects[0].steps, margins]).toEqual([["Each worker ran on a host of its own."], []]);
-  expect(findings[0].diagnosis.cause).toContain("two hosts use different keys");
+  expect(findings[0].diagnosis.cause).toContain("used different keys for the same lock name");
   const plan = join(realpathSync(latestRun(cwd)), "defect-1.json");
   const again = await startHarness(["replay", plan, "--virtual", "--json"], cwd);
   expect(violated(JSON.parse(again.stdout))).toEqual(["mutual exclusion"]);

@@ -105,8 +105,12 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
   });
 
   test("shows the Redis commands of both workers that ran a duplicated job", async ({ expect }) => {
-    const { why } = await killAtEachStep(sent, "WAY=two commands");
-    expect(why).toMatch(/the workers had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);
+    const { result, why } = await killAtEachStep(sent, "WAY=two commands");
+    const { timeline } = result.findings.find(({ check }) => check === "duplicates").story;
+    const steps = timeline.map(({ process, text }) => `${process} ${text}`).join();
+    expect(steps, why).toMatch(
+      /worker-1 LPOP waiting,worker-1 HSET taken.*is killed.*worker-2 LPOP waiting.*worker-2 effect/,
+    );
   });
 
   test.runIf(findGo()).for([

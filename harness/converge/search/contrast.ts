@@ -1,4 +1,4 @@
-// Finds the nearest run of an application that passes: its counterexample without one fault or delivery. Then finds the first view
+// Finds the nearest run that passes: a counterexample without one fault or delivery. For an application, it then finds the first view
 // in which the two runs differ.
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { type ComparedStep, findFirstDifference } from "../../search/contrast.ts";
@@ -9,8 +9,8 @@ import { show } from "../values.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import type { Runner } from "../world/runner.ts";
 
-/** Steps that say nothing when they are removed: without an action or a sync, there is nothing to lose. */
-const WORKLOAD = ["action", "sync", "rest", "backlog"];
+/** Steps that say nothing when they are removed: without a write or its transfer, there is nothing to lose. */
+const WORKLOAD = ["action", "sync", "rest", "backlog", "operation", "send", "deliver", "forward", "backup", "heal"];
 const MAX_TRIES = 4;
 
 interface ShownView extends ComparedStep {
@@ -34,12 +34,18 @@ export function* contrastWithPassingRun(runner: Runner, recording: Recording): T
     .sort((a, b) => isDelivery(a) - isDelivery(b) || b - a);
   for (const at of candidates.slice(0, MAX_TRIES)) {
     const passing = yield* observe(runner, { ...recording, steps: recording.steps.toSpliced(at, 1) });
-    if (!passing.hasFailed) return { step: failing.positions[at]!, view: compareViews(failing.views, passing.views) };
+    if (passing.hasFailed) continue;
+    const view = compareViews(failing.views, passing.views);
+    return { step: failing.positions[at]!, event: recording.steps[at]!.event, view };
   }
   return undefined;
 }
 
 function* observe(runner: Runner, recording: Recording): Task<ObservedRun> {
+  if (!runner.world.adapter.application) {
+    const hasFailed = (yield* wait(runner.replay(recording))) !== undefined;
+    return { hasFailed, views: [], positions: [...recording.steps.keys()] };
+  }
   const stepLog = new StepLog();
   const starts: number[] = [];
   const failure = yield* wait(runner.replay(recording, { stepLog, before: () => void starts.push(stepLog.length) }));

@@ -91,7 +91,7 @@ export function* shrinkAndDescribe(
     const again = yield* describeRecording(sizedRunner(shrunk), shrunk);
     if (again.oracle !== oracle) return again;
   }
-  const isExplained = application && described.oracle === oracle && !wasCutShort && !isStopped();
+  const isExplained = described.oracle === oracle && !wasCutShort && !isStopped();
   const contrast = isExplained ? yield* contrastWithPassingRun(sizedRunner(shrunk), shrunk) : undefined;
   return {
     ...described,

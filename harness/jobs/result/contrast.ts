@@ -21,10 +21,11 @@ export const mayWrite = ({ text }: TimelineEntry): boolean =>
 
 const nameCommand = ({ text }: TimelineEntry): string => text.split(" ", 1)[0]!;
 
-export function contrastWithPassingJob(
-  timeline: readonly TimelineEntry[],
-  outcome: CrashStep["outcome"],
-): { text: string; step?: number } | undefined {
+export function contrastWithPassingJob({
+  timeline = [],
+  outcome,
+  ending,
+}: CrashStep): { text: string; step?: number } | undefined {
   const { after } = splitAtFault(timeline);
   const differing = after.find(isDifferent);
   if (differing) {
@@ -35,7 +36,9 @@ export function contrastWithPassingJob(
   if (outcome === "repeated" && usual.length > 0)
     return { text: "Without the fault. No reply from a database tells the second attempt apart from a first one." };
   const write = usual.findLast((entry) => entry.process === timeline[0]!.process && mayWrite(entry));
-  if (!write || (outcome !== "lost" && outcome !== "half-done")) return undefined;
+  // If the queue saw the attempt fail, the worker did not take it for a success.
+  if (!write || (ending && ending.state !== "completed") || (outcome !== "lost" && outcome !== "half-done"))
+    return undefined;
   const text = `Without the fault. Here the worker still sends the marked ${nameCommand(write)}, as it does after a success.`;
   return { text, step: timeline.indexOf(write) };
 }

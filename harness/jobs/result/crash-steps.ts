@@ -36,13 +36,11 @@ export function suggestIgnoring(step: CrashStep): string[] {
   ];
 }
 
-export function suggestFix(step: FailedStep, library?: string, wasRedelivered = false): string | undefined {
+export function suggestFix(step: FailedStep, library?: string): string | undefined {
   if (step.outcome === "lost" && step.kind === "child process")
     return `Make the parent requeue the job when its child dies${library === "Celery" ? ": set task_reject_on_worker_lost together with task_acks_late" : ", or give the job a retry"}.`;
   if (step.outcome === "lost" && step.kind === "several jobs")
     return "Acknowledge each job only after its own work, and requeue all of a dead worker's jobs before you remove its consumer or list.";
-  if (step.outcome === "lost" && step.storedIn?.length && !wasRedelivered)
-    return `The job survives the crash in ${step.storedIn[0]}, so check why no worker takes it from there. If recovery relies on heartbeats, a new worker with the same name can hide the dead one.`;
   if (!affectsOnlyData(step)) return undefined;
   const ofFollowUp = step.outcome === "repeated" && adviseOnFollowUp(step.differences!.map(({ field }) => field));
   if (ofFollowUp) return ofFollowUp;

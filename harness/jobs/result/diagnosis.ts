@@ -106,13 +106,8 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   const lost = holds.find(
     ({ next, release, worker }) => next && next.grant.atNs <= second.atNs && release?.worker !== worker,
   );
-  const taken = lost ? explainLostLock(round, lost, effects) : explainRedelivery(round, [first, second], commands);
-  const mistakes = [
-    findDoubleEnqueue(commands, holds),
-    findChangedIdempotencyKey(first, second),
-    findKeyMissedTwice([first, second], commands),
-  ];
-  const causes = [...mistakes, taken].filter((cause) => cause !== undefined);
+  const taken = lost ? explainLostLock(round, lost, effects) : findInterruption(round, [first, second], commands);
+  const newKey = findChangedIdempotencyKey(first, second);
   const again =
     first.worker === second.worker && first.worker > 0
       ? "again"
@@ -122,29 +117,11 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
   return {
     ...taken,
-    class: causes[0]?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
-    fix: causes[0]?.fix,
-    message: [
-      twice,
-      taken?.message,
-      ...mistakes.map((cause) => cause?.message),
-      !taken && describeDoubleDequeue(commands),
-      isFaultFree ? "There was no fault." : causes.length === 0 && "The recorded events show no cause.",
-    ]
-      .filter(Boolean)
-      .join(" "),
+    class: (newKey ?? taken)?.class ?? (isFaultFree ? "without any fault" : "unexplained"),
+    fix: (newKey ?? taken)?.fix,
+    message: [twice, taken?.message, newKey?.message, isFaultFree && "There was no fault."].filter(Boolean).join(" "),
     evidence: buildJobTimeline(round, [...commands, ...noted], holds),
   };
-}
-
-/** Names the commands that gave the job to a worker, if there were two. */
-function describeDoubleDequeue(commands: readonly CommandEvent[]): string | undefined {
-  const [first, second] = commands.filter(({ worker, detail }) => worker > 0 && detail.gets && detail.does !== "reads");
-  return (
-    first &&
-    second &&
-    `${capitalizeFirstWord(formatWorkerName(first))} claimed it with ${formatCommand(first)}, and ${formatWorkerName(second)} with ${formatCommand(second)}.`
-  );
 }
 
 /** Explains how another worker acquired a lock before its holder had released it. */
@@ -205,96 +182,27 @@ function classifyFault({ name, effects }: AppFault): string {
   return effects.server === undefined ? "connection lost" : "Redis away";
 }
 
-/** For queues without locks: finds a fault that hit a worker between its last command for the job and the redelivery. */
-function explainRedelivery(
-  round: IndexedRound,
+/** Finds a fault that hit one of the job's workers after its first command for the job, and before the repeat. */
+function findInterruption(
+  { faults }: IndexedRound,
   effects: readonly [EffectEvent, EffectEvent],
   commands: readonly CommandEvent[],
 ): Cause | undefined {
-  const takes = commands.filter((one) => one.detail.gets);
-  for (const effect of effects) {
-    const process = processOf(effect);
-    const last = commands.findLast((one) => processOf(one) === process && one.atNs < effect.atNs);
-    const next = takes.find((one) => last && one.atNs > last.atNs && processOf(one) !== process);
-    if (
-      !last ||
-      !next ||
-      commands.some((one) => processOf(one) === process && one.atNs > last.atNs && one.atNs < next.atNs)
-    )
-      continue;
-    const fault = round.faults.find(
-      (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
-    );
-    if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
-    const message = `${capitalizeFirstWord(describeFault(fault))} while it was running the job, and ${formatWorkerName(next)} took the job over (${formatCommand(next)}).`;
-    return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
-  }
-  return undefined;
-}
-
-/** Detects a job that was enqueued twice. A push by a worker that had dequeued the job may just be returning it, and a list that nobody dequeues is no queue. */
-function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly LockHold[]): Cause | undefined {
-  const takes = commands.filter(({ worker, detail }) => worker > 0 && detail.gets);
-  const isEnqueue = ({
-    worker,
-    atNs,
-    detail: {
-      keys: [queue = ""],
-    },
-  }: CommandEvent) =>
-    worker === 0 ||
-    (takes.some(({ detail }) => detail.keys.includes(queue)) &&
-      !takes.some((take) => take.worker === worker && take.atNs < atNs));
-  const adds = commands.filter((one) => {
-    const { command, args, reply } = one.detail;
-    return (
-      reply !== "error" && (/^add\w*Job$/.test(`${args[0]}`) || (/^([LR]PUSH|XADD)$/.test(command) && isEnqueue(one)))
-    );
-  });
-  const placeOf = (event: CommandEvent) => event.detail.keys[0];
-  const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
-  const first = adds.find((one) => second && placeOf(one) === placeOf(second));
-  if (!first || !second) return undefined;
-  // A worker that pushes the producer's job after it was dequeued is returning it, as a sweep for dead workers does.
-  if (first.worker === 0 && second.worker > 0 && takes.some(({ atNs }) => atNs < second.atNs)) return undefined;
-  // If both enqueuing processes held a job lock, a parent job ran twice and enqueued this one twice. Otherwise the cause may be a retried API request.
-  const isFromJob = [first, second].every((add) =>
-    holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
+  const events = [...commands, ...effects];
+  const fault = faults.find(
+    ({ process, startNs, endNs }) =>
+      startNs < effects[1].atNs &&
+      events.some((one) => processOf(one) === process && one.atNs <= Math.max(startNs, endNs)),
   );
-  const adders =
-    first.worker === second.worker
-      ? formatWorkerName(first)
-      : `${formatWorkerName(first)} and ${formatWorkerName(second)}`;
-  const by =
-    first.worker === 0
-      ? "The producer added the job twice"
-      : isFromJob
-        ? `The job therefore ran again, and ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a follow-up job`
-        : `${capitalizeFirstWord(adders)} added the job twice`;
-  return { class: "added twice", message: `${by} (${formatCommand(second)}).` };
+  if (!fault) return undefined;
+  const name = fault.effects.worker === "stopped" ? "worker stood still" : "worker ended";
+  return { class: name, message: `Before the repeat, ${describeFault(fault)}.`, fault };
 }
 
 function findChangedIdempotencyKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
   const [one, other] = [first, second].map(({ detail }) => detail.key);
   if (one === undefined || other === undefined) return undefined;
   return { class: "new key", message: `The two requests had different Idempotency-Keys: ${one} and ${other}.` };
-}
-
-/** Finds a key that both runs of a job found missing, and wrote only later. It may be a "done" marker, or a cache. */
-function findKeyMissedTwice(effects: readonly EffectEvent[], commands: readonly CommandEvent[]): Cause | undefined {
-  const misses = commands.filter((one) => one.detail.does === "reads" && /^(nil|0)$/.test(`${one.detail.reply}`));
-  const [one, other] = effects.map((effect) =>
-    misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),
-  );
-  const miss = one?.find((each) => other?.some((same) => same !== each && formatCommand(same) === formatCommand(each)));
-  const writes = commands.filter(
-    (each) => miss && each.detail.does === "moves" && each.detail.keys[0] === miss.detail.keys[0],
-  );
-  if (!miss || writes.length === 0) return undefined;
-  return {
-    class: "check then act",
-    message: `Both times, ${formatCommand(miss)} found nothing, because the key was written only afterwards.`,
-  };
 }
 
 function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {

@@ -15,12 +15,14 @@ import { describeBlockingKeys, describeWorkerDeaths, findBlockingKeys } from "./
 import { diagnoseJob, type JobDiagnosis } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { findLibraryDefect } from "./library-defect.ts";
+import { contrastWithBaselineJob } from "./timed-contrast.ts";
 
 export type Failure = FailureWithEvents<ViolationReport>;
 
 export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence" | "fix"> {
   check: string;
   count: number;
+  contrast?: string;
   /** The tested faults that may have caused the failure. There are several only if they were injected together. */
   suspects: readonly RecordedTrial[];
 }
@@ -60,7 +62,7 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
     fix: best.fix,
     count: units.length,
     message: (kind === "lost" ? loss : [best.message, death]).filter(Boolean).join(" "),
-    evidence: best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault),
+    ...contrastWithBaselineJob(best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault), record),
     suspects: best.fault && trial.faults.includes(best.fault) ? [trial] : together,
   };
 }

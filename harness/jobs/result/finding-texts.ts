@@ -37,10 +37,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: STOLEN_LOCK_TEXT,
   },
   "lock deleted": { title: "A worker deleted another worker's lock", why: STOLEN_LOCK_TEXT },
-  "added twice": {
-    title: "A job was added to the queue twice",
-    why: "Two commands added the same job, and it was done twice.",
-  },
   "new key": {
     title: "The same effect had two Idempotency-Keys",
     why: "An external API can recognise a retry only by its idempotency key.",
@@ -62,10 +58,6 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "renewal stopped": {
     title: "A worker did not renew its lock while it shut down",
     why: "The lock expired between SIGTERM and the worker's exit, and another worker acquired it.",
-  },
-  "check then act": {
-    title: "A job ran twice, and both runs found the same key missing",
-    why: "The key is written only after the effect, so it cannot prevent a second run until then.",
   },
   "without any fault": { title: "Jobs run twice even without faults", why: UNKNOWN_CAUSE_TEXT },
   unexplained: { title: "Jobs were done twice", why: UNKNOWN_CAUSE_TEXT },

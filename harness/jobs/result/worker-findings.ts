@@ -59,12 +59,12 @@ function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library 
     return adviseOnFailedCall(step, library, (findRetrySpanMs(plan) ?? 0) >= MIN_OUTAGE_MS);
   const isOfData = kind !== undefined || affected.every((subject) => subject.startsWith("the write"));
   const ofSteps = isMissing && !isOfData ? adviseOnCrash(step, library) : undefined;
-  const general =
-    ofSteps ?? suggestFix(isOfData || isMissing ? step : { ...step, affected: [] }, library, isRedelivered(step));
+  const general = ofSteps ?? suggestFix(isOfData || isMissing ? step : { ...step, affected: [] }, library);
   if (!isOwnEffect) return general;
   const { check, class: name } = HARMS[outcome as Harm];
-  // A job that came back was kept in its queue, so the usual advice for a loss does not fit.
-  const usual = outcome === "lost" && isRedelivered(step) ? undefined : appFindingTexts[name]?.fix;
+  // A job that came back or is still stored was kept, so the usual advice for a loss does not fit.
+  const usual =
+    outcome === "lost" && (isRedelivered(step) || step.storedIn?.length) ? undefined : appFindingTexts[name]?.fix;
   return chooseJobFix(check, general ?? usual, plan.guarantee);
 }
 
@@ -100,7 +100,7 @@ export function explainWorkerFailure(
     .join(", ");
   const ofQueue = blameQueue(fault, step, library);
   const isOfContent = outcome === "key reused" || outcome === "wrong content";
-  const contrast = contrastWithPassingJob(timeline, outcome);
+  const contrast = contrastWithPassingJob(step);
   const notes = [
     ...(effects && !isOfContent ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
     ...explainRepeatedCall(step),

@@ -11,10 +11,11 @@ import type { LockRound } from "./round.ts";
 /** The most Redis commands that a timeline shows besides its annotated events. A violation gets more, to show every write. */
 const MAX_COMMANDS = { violation: 48, other: 8 };
 const MAX_FAULT_EVENTS = 4;
+const MAX_EXPIRIES = 3;
 /** A fault hits a command on its way, up to this long before Redis runs it. */
 const TRANSIT_NS = 2e6;
 
-/** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults, in time order. */
+/** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults and the keys' expiries, in time order. */
 export function buildFindingTimeline(
   round: LockRound,
   { notes, executions, kind }: Anomaly & { kind?: string },
@@ -37,11 +38,17 @@ export function buildFindingTimeline(
   const half = MAX_COMMANDS.violation / 2;
   const commands =
     kind === "violation" ? [...unnoted.slice(0, half), ...unnoted.slice(-half)] : unnoted.slice(-MAX_COMMANDS.other);
+  const expiries = round
+    .entriesNamed(executions[0]?.key ?? "\n")
+    .flatMap(
+      ({ end, endNs }) => (end?.how === "expired" && endNs >= span.startNs && endNs <= span.endNs && end.event) || [],
+    )
+    .slice(0, kind === "violation" ? MAX_EXPIRIES : 0);
   const sentSpan = { ...span, startNs: span.startNs - TRANSIT_NS };
   const faults = kind === "violation" ? faultEventsIn(round, sentSpan, workers).slice(-MAX_FAULT_EVENTS) : [];
   // Order Redis commands by when the server ran them. Their recorded time is when the trace was read, which may be after the reply.
   const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
-  return [...new Set([...commands, ...noted.keys(), ...faults])]
+  return [...new Set([...commands, ...noted.keys(), ...expiries, ...faults])]
     .map((event) => {
       const reply =
         kind === "violation" && event.op === "trace" ? replayedReply(round, event as CommandEvent) : undefined;

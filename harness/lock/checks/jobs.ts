@@ -10,7 +10,6 @@ import {
   type Anomaly,
   explainNoJobArrived,
   type LockPropertyChecker,
-  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -101,13 +100,6 @@ function findRepeatedCalls(round: LockRound): Anomaly[] {
         atNs: end.atNs,
         executions: [execution],
         message: () => `The lock of ${workerName(execution)} called job ${execution.job} twice.`,
-        ...(round.faultsDuring({ startNs: invoke?.atNs ?? end.atNs, endNs: end.atNs }, execution.worker).length > 0 && {
-          diagnosis: () =>
-            provenCause(
-              "The lock called the job again when a fault hit its release.",
-              "Call the job once. A retry or fallback for Redis errors must cover only the acquire, and not the release.",
-            ),
-        }),
         notes: () => [
           [acquire.end, "the lock calls the job"],
           [invoke, "the job ends"],
@@ -202,7 +194,6 @@ export function findLostJobs(round: LockRound): Anomaly[] {
       ? `it was delivered ${formatCountWithNoun(steps.length, "time")}`
       : "it was never delivered";
     const threw = steps.flatMap(({ skips }) => skips).find(({ error, outcome }) => error && outcome === "failed");
-    const isMarkedDone = last?.acquires.at(-1)?.end?.detail?.reason === "done";
     // A lock that does not renew is right to abort a job that is longer than the lease.
     const isTooLong =
       round.renewal !== "auto" &&
@@ -213,13 +204,6 @@ export function findLostJobs(round: LockRound): Anomaly[] {
       atNs: ended?.atNs ?? 0,
       executions: steps,
       limit: isTooLong ? "outlived lease" : undefined,
-      diagnosis: () =>
-        threw && isMarkedDone
-          ? observation(
-              "The job threw an error, and the lock then refused its redelivery as already done.",
-              "Mark the job as done only after the work has succeeded.",
-            )
-          : undefined,
       message: () =>
         ack
           ? `Job ${job} was acknowledged but never took effect.`

@@ -72,7 +72,7 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
         ? () => undefined
         : isQuorum || isLate
           ? undefined
-          : () => diagnose(round, entry, call, ending),
+          : () => diagnose(entry, ending),
     notes: () => [
       [entry.requestedBy, "the waiter sends its token"],
       [written.event, "this takes the key"],
@@ -158,23 +158,12 @@ const diagnoseHandOver = (ending: Ending): Diagnosis | undefined =>
         "When a waiter gives up, remove it from the queue, and delete the key if it already holds the waiter's token.",
       );
 
-function diagnose(round: LockRound, entry: KeyLifetime, call: AcquireSpan, ending: Ending): Diagnosis {
-  const { event, isChecked, atNs } = entry.written;
+function diagnose(entry: KeyLifetime, ending: Ending): Diagnosis {
+  const { event, isChecked } = entry.written;
   if (!isChecked)
     return provenCause(
       `${event.detail.command} writes the key even if the lock then treats its reply as a refusal.`,
       "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
-    );
-  const requests = requestsOf(round, call);
-  const writing = requests.findLast((request) => round.timeOf(request) <= atNs);
-  const isRetried =
-    writing &&
-    requests.some((request) => round.timeOf(request) > atNs && formatCommand(request) === formatCommand(writing));
-  // Without a fault, the first reply reached the lock. A repeated command is then a poll, and not a retry.
-  if (isRetried && round.faultsDuring(call, call.execution.worker).length > 0)
-    return provenCause(
-      "The command was retried, and the retry found the key that the first attempt had written.",
-      "After a refusal, read the key: if it contains your token, you hold the lock.",
     );
   return provenCause(
     `The acquire ${ending} after Redis had written its key, and the key was not deleted.`,

@@ -219,9 +219,6 @@ function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange):
   return [before, last].find((event) => event && kindOf(event) === "read");
 }
 
-const OWN_TOKEN_ADVICE =
-  "Store a separate token for each acquisition, and compare the key with that token, never with a value read back from Redis.";
-
 function diagnose(
   round: LockRound,
   { entry, change, verb }: HeldKeyChange,
@@ -240,24 +237,15 @@ function diagnose(
       `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
-  const refused = verb === "extended" && !change.isChecked && findRefusedWrite(round, entry, change);
-  if (refused)
-    return provenCause(
-      `The script runs ${command} even though its ${refused.detail.command} found the key taken.`,
-      `Run ${command} only if the script has written the key. In Lua, a reply of 0 counts as true.`,
-    );
   if (!change.isChecked && read && client !== "lua") {
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
     if (isBefore) return provenCause(`${cause} Another holder took the key between the two commands.`, fix);
-    // A sender without an earlier key of its own has no token to compare. It took this key on purpose, which is no race.
-    if (!ownKey || ownKey.startNs >= change.atNs)
-      return observation(
-        `The lock read the other holder's key with ${read.detail.command}, and then sent ${command} although that holder was alive and its lease had not ended.`,
-      );
-    const advice = `${fix} ${verb === "replaced" ? "Take a free key with SET NX." : OWN_TOKEN_ADVICE}`;
-    return observation(`${cause} The key already belonged to the other holder when it was read.`, advice);
+    // The sender could see that the key was taken, so this is no race.
+    return observation(
+      `The lock read the other holder's key with ${read.detail.command}, and then sent ${command} although that holder was alive and its lease had not ended.`,
+    );
   }
   if (!change.isChecked) {
     const fix =
@@ -279,35 +267,7 @@ function diagnose(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Generate a new random token for each acquire, such as a random UUID.",
     );
-  const seen = "The ownership check passed because the lock sent the other holder's token";
-  const readBack = round
-    .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
-    .find(
-      (event) =>
-        isDirectClientCommand(event) &&
-        event.detail.worker === change.worker &&
-        keyChangeOf(event.detail).kind === "read",
-    );
-  if (readBack)
-    return observation(`${seen}, after it had read the key with ${readBack.detail.command}.`, OWN_TOKEN_ADVICE);
-  return change.worker === entry.written.worker ? observation(`${seen}.`, OWN_TOKEN_ADVICE) : undefined;
-}
-
-/** The conditional write, such as SETNX, that directly preceded this command in its script, and found the holder's key. */
-function findRefusedWrite(
-  round: LockRound,
-  entry: KeyLifetime,
-  { event, atNs }: AppliedKeyChange,
-): CommandEvent | undefined {
-  const commands = round
-    .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: atNs })
-    .filter(({ detail }) => detail.node === entry.node);
-  const previous = commands[commands.indexOf(event) - 1];
-  if (event.detail.client !== "lua" || previous?.detail.client !== "lua" || previous === entry.written.event)
-    return undefined;
-  const does = keyChangeOf(previous.detail);
-  const isConditional = does.kind === "write" && does.type === "string" && does.onlyIf === "absent";
-  return isConditional && previous.detail.physicalKey === entry.physicalKey ? previous : undefined;
+  return observation("The ownership check passed because the lock sent the other holder's token.");
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */

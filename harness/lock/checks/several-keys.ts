@@ -1,9 +1,7 @@
-// Checks for locks that take several keys on one server, one at a time. They can deadlock, or lose the first key while waiting for
-// the last.
+// Detects deadlocks in locks that take several keys on one server, one at a time.
 import { formatNanoseconds } from "../../core/words.ts";
 import type { KeyLifetime } from "../../history/keys.ts";
 import { type Anomaly, provenCause, workerName } from "./checker.ts";
-import type { LockHold } from "./holds.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import type { AcquireSpan } from "./trace.ts";
 import { findAcquireThatWroteKey } from "./unheld-keys.ts";
@@ -64,19 +62,4 @@ function deadlock(round: LockRound, first: KeyLifetime, second: KeyLifetime): An
       [first.end?.event, "only this ends the deadlock"],
     ],
   };
-}
-
-/** For a lock with several keys, finds an earlier key of the same acquire that had expired by `atNs`. */
-export function findExpiredSiblingKey(round: LockRound, hold: LockHold, atNs: number): KeyLifetime | undefined {
-  const last = round.decidingKeyOf(hold);
-  return round
-    .entriesNamed(hold.key)
-    .findLast(
-      (entry) =>
-        last &&
-        areSiblings(entry, last) &&
-        entry.end?.how === "expired" &&
-        entry.endNs <= atNs &&
-        findAcquireThatWroteKey(round, entry)?.execution === hold.execution,
-    );
 }

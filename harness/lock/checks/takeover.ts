@@ -5,7 +5,6 @@ import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { type CommandEvent, isCommandEvent, listNonKeyArguments } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
 import { GRANT_WITHOUT_KEY } from "../../results/causes.ts";
-import { hostNameOf } from "../host-name.ts";
 import {
   type AnnotatedEvent,
   type Anomaly,
@@ -16,9 +15,7 @@ import {
   workerName,
 } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
-import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
-import { findExpiredSiblingKey } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
 export interface OverlapExplanation extends Pick<Anomaly, "tag" | "beganWith" | "limit" | "diagnosis"> {
@@ -53,8 +50,6 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
   const given = round.keysOf(later)[0]?.written.event;
   const notes: AnnotatedEvent[] = [[given, `this gives the key to ${workerName(later.execution)}`]];
   const plain = { tag: "exclusion: broken promise", notes };
-  const race = overwrittenKey(round, overlap);
-  if (race) return { ...plain, beganWith: "ownership: replaced", ...race };
   const clock = trustedClock(round, overlap, gone);
   if (clock) return { ...clock, notes: [...clock.notes, ...notes] };
   if (!gone)
@@ -62,7 +57,7 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
       sameHolder(round, overlap) ?? {
         ...plain,
         reason: "their leases had not expired",
-        ...(expiredPart(round, overlap) ?? separateKeys(round, overlap) ?? withoutCommands(round)),
+        ...(separateKeys(round, overlap) ?? withoutCommands(round)),
       }
     );
   const { hold, key } = gone;
@@ -85,68 +80,12 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
       reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key`,
     };
   }
-  const hasUnreleasedKey = (other: LockHold) =>
-    other.execution.worker === hold.execution.worker &&
-    other.endNs <= by.atNs &&
-    round.decidingKeyOf(other)?.end?.how === "expired";
   // A wrapper that does not await its job releases the key as soon as the job has begun, and before any timer could fire.
   const isAtOnce = by.atNs - hold.startNs < SHORTEST_TIMER_NS + round.errorNs;
   const diagnosis = () =>
-    !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
-      ? observation(
-          `${by.event.detail.command} does not check who owns the key. An earlier job of this worker had also held the lock, until its key expired.`,
-          "Compare the token and delete the key in one Lua script.",
-        )
-      : observation("The lock released the key before the job had finished.", isAtOnce ? AWAIT_ADVICE : undefined);
+    observation("The lock released the key before the job had finished.", isAtOnce ? AWAIT_ADVICE : undefined);
   const reason = `${who} had deleted its own key with ${formatCommand(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
-}
-
-/** Explains an overlap by a check-then-set race: one acquire found the key free, and then overwrote another holder's key. */
-function overwrittenKey(
-  round: LockRound,
-  { holders }: OverlappingHolders,
-): Omit<OverlapExplanation, "tag"> | undefined {
-  for (const hold of holders) {
-    for (const entry of round.entriesOf(hold)) {
-      for (const change of [...entry.changes, ...(entry.end?.by ? [entry.end.by] : [])]) {
-        const race = findRacedAcquire(round, entry, change);
-        if (!race || !holders.some(({ execution }) => execution === race.execution)) continue;
-        const [who, whose] = [workerName(race.execution), workerName(hold.execution)];
-        return {
-          reason: `${formatCommand(change.event)} from ${who} had overwritten ${whose}'s key`,
-          diagnosis: () => diagnoseRace(race, change),
-          notes: [
-            [race.read, `${who} finds the key free`],
-            [entry.written.event, `this writes ${whose}'s key`],
-            [change.event, "this writes over it"],
-          ],
-        };
-      }
-    }
-  }
-  return undefined;
-}
-
-/** Explains an overlap in a multi-key lock: a holder's first key expired long before its last key. */
-function expiredPart(
-  round: LockRound,
-  { holders, later }: OverlappingHolders,
-): Omit<OverlapExplanation, "tag"> | undefined {
-  for (const hold of holders) {
-    const part = findExpiredSiblingKey(round, hold, later.startNs);
-    if (!part) continue;
-    const who = workerName(hold.execution);
-    return {
-      reason: `${who}'s key ${part.physicalKey} had expired`,
-      diagnosis: () => provenCause("One of the lock's keys expired while its holder's lease was still valid."),
-      notes: [
-        [part.written.event, `${who} takes its first key`],
-        [part.end?.event, `${who}'s first key is gone`],
-      ],
-    };
-  }
-  return undefined;
 }
 
 /** Explains an overlap by two workers using different Redis keys for the same lock. */
@@ -161,18 +100,13 @@ function separateKeys(
     sent.flatMap(({ detail }) => (detail.worker === execution.worker ? [detail.physicalKey] : []));
   const ofEarlier = new Set([first.physicalKey, ...keysOf(earlier)]);
   if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
-  const hasHostName = ({ physicalKey, written }: KeyLifetime) =>
-    physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
-  const fix = "Derive the key only from the lock's name. Put the holder's identity in the value.";
   return {
     reason: `the workers used two different Redis keys, ${first.physicalKey} and ${second.physicalKey}`,
     diagnosis: () =>
-      hasHostName(first) && hasHostName(second)
-        ? provenCause("The key contains the host name, so two hosts use different keys for the same lock.", fix)
-        : observation(
-            "The two workers used different keys for the same lock name, and neither touched the other's key.",
-            fix,
-          ),
+      provenCause(
+        "The two workers used different keys for the same lock name, and neither touched the other's key.",
+        "Derive the key only from the lock's name. Put the holder's identity in the value.",
+      ),
     notes: [
       [first.written.event, `the key of ${workerName(earlier.execution)}`],
       [second.written.event, `${workerName(later.execution)} writes another key`],

@@ -140,15 +140,7 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     .find(({ detail }) => detail.worker === execution.worker && keyChangeOf(detail).kind === "write");
   const [fault] = round.faultsDuring(asking, execution.worker);
   const ignoresReply = () => {
-    const lacksTtl = rival && findLastKeyChange(rival).ttlMs === null;
-    const fix = [
-      fault && !fault.effects.clock
-        ? FAIL_CLOSED_ADVICE
-        : sent?.detail.client === "lua"
-          ? `Make the script return the result of its ${sent.detail.command}, and grant the lock only if that succeeded.`
-          : "Grant the lock only if Redis answers OK.",
-      ...(lacksTtl ? ["Let Redis expire a dead holder's key: SET key token NX PX ttl."] : []),
-    ].join(" ");
+    const fix = fault && !fault.effects.clock ? FAIL_CLOSED_ADVICE : "Grant the lock only if Redis answers OK.";
     if (sent && nodes === 1)
       return provenCause(`${formatCommand(sent)} wrote nothing, and the lock was granted anyway.`, fix);
     if (fault)

@@ -52,12 +52,14 @@ export function legacyFindingText(finding: FindingTextLookup): Partial<FindingCl
   return check === "ownership" && showsTheft ? undefined : OLDER[findingTag(finding)];
 }
 
-/** The titles of finding classes that occur only in results from the first versions. Those results contain their own fix text. */
+/** The titles of finding classes that occur only in results from earlier versions. Those results contain their own fix text. */
 const APP_TITLES: Readonly<Record<string, string>> = {
   "taken back at a start": "A restarted worker requeued jobs that other workers were running",
   "taken back too early": "A job was requeued while a worker was still running it",
   "taken back twice": "A job was requeued twice, so the queue had two copies",
   "sent to all copies": "Each worker gets each job",
+  "added twice": "A job was added to the queue twice",
+  "check then act": "A job ran twice, and both runs found the same key missing",
   "put back": "A worker requeued a job that it had completed",
   "same consumer": "Several workers read a stream under the same consumer name",
   "given back": "A worker finished its job during shutdown, and another worker repeated it",

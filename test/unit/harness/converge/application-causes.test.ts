@@ -30,10 +30,15 @@ test.each([
   },
 );
 
-test("the diagnosis of an app's sync failure names every fault that its counterexample needs", () => {
-  expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
-    "This counterexample requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
-  );
+test("a fault's advice is given only if the run passes without that fault", () => {
+  const advise = (event) =>
+    diagnose({ ...failureOf(["add()", "clock", "reordering"]), contrast: event && { event } }).fix;
+  expect(["clock", "arrive", "restart", undefined].map(advise)).toEqual([
+    expect.stringContaining("maxClockSkewMs"),
+    expect.stringContaining("fifo"),
+    undefined,
+    undefined,
+  ]);
 });
 
 test("the advice for a sync failure suggests the syncChangesView option only if the app has a server", () => {

@@ -41,12 +41,9 @@ test.each([
   },
 );
 
-test("the advice for a job lost in a crash says where the job is still stored, if it is stored anywhere", () => {
+test("a job lost in a crash gets the advice to keep it only if it is stored nowhere", () => {
   const suggest = (storedIn) => report([{ ...committed[2], storedIn }]).help;
-  expect([["taken"], []].map(suggest)).toEqual([
-    expect.stringContaining("survives the crash in taken"),
-    expect.stringContaining("Keep a job in its queue"),
-  ]);
+  expect([["taken"], []].map(suggest)).toEqual([null, expect.stringContaining("Keep a job in its queue")]);
 });
 
 test("an unconfirmed failure of an interrupted crash test is no finding", () => {
@@ -61,4 +58,46 @@ test.each([
 ])("a crash with the outcome '%s' gives exactly once the state '%s'", (outcome, state) => {
   const { properties } = report([write("LPOP jobs", "jobs", outcome)]);
   expect(properties[0]).toMatchObject({ name: "exactly once", state });
+});
+
+const command = (process, text, reply, replyWithoutFault) => ({
+  process,
+  kind: "command",
+  text,
+  reply,
+  replyWithoutFault,
+});
+const refused = { ...command("worker-1", "POST mail.example/send", "503"), fault: "the provider refuses" };
+const killed = { process: "worker-1", kind: "fault", text: "is killed" };
+const claim = command("worker-1", "SET done:2 1 NX", "OK", "OK");
+
+test.each([
+  [
+    "an acknowledgement after a refusal",
+    [refused, command("worker-1", "XACK jobs", "1", "1")],
+    1,
+    /still sends the marked XACK/,
+    false,
+  ],
+  [
+    "a refused claim",
+    [claim, killed, command("worker-2", "SET done:2 1 NX", "nil", "OK")],
+    2,
+    /returns OK\. Here it returns nil/,
+    true,
+  ],
+  [
+    "a claim that succeeds again",
+    [claim, killed, command("worker-2", "SET done:2 1 NX", "OK", "OK")],
+    undefined,
+    /^$/,
+    false,
+  ],
+])("a lost job is contrasted with its run without the fault: %s", (_, timeline, step, text, blamesClaim) => {
+  const { contrast, fix = "" } = report([{ ...committed[2], timeline }]).findings[0].story;
+  expect([contrast?.step, contrast?.text ?? "", fix.includes("stopped at an earlier write")]).toEqual([
+    step,
+    expect.stringMatching(text),
+    blamesClaim,
+  ]);
 });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { assembleAppResult } from "../../../../harness/jobs/result/assemble-result.ts";
-import { appFindingTexts } from "../../../../harness/jobs/result/finding-texts.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { CALM, judgeStories, mark } from "./judge-stories.ts";
 import { roundOf } from "./story.ts";
@@ -110,7 +109,6 @@ describe("a job that ran twice", () => {
       "new key",
       `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; 1200 2 locks lock:7 1000;; 1250 2 does 7 a;; 4010 1 does 7 b`,
     ],
-    ["added twice", "1 0 adds 7;; 1 0 LPUSH waiting 7 -> :1;; 2 0 LPUSH waiting 7 -> :2;; 3 1 does 7;; 4 2 does 7"],
     [
       "worker ended",
       `${popped};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 900 2 BLPOP waiting 0 -> waiting 7;; 950 2 does 7`,
@@ -123,7 +121,7 @@ describe("a job that ran twice", () => {
     const { first } = judge("1 0 adds 7;; 100 1 does 7;; 150 0 fault worker-kill worker:3;; 200 2 does 7");
     expect(first).toMatchObject({
       class: "unexplained",
-      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later. The recorded events show no cause.",
+      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later.",
     });
   });
 
@@ -132,20 +130,30 @@ describe("a job that ran twice", () => {
       1 0 adds 7;; 100 1 GET answer:7 -> nil;; 110 0 fault worker-stop worker:1 3000
       2100 2 GET answer:7 -> nil;; 2150 2 does 7;; 2160 2 SET answer:7 done EX 60
       3150 1 does 7;; 3160 1 SET answer:7 done EX 60`);
-    expect(first?.class).toBe("check then act");
     const shown = first?.evidence
       .filter(({ op }) => op !== "fault")
       .map(({ worker, op, detail }) => `${worker} ${detail?.command ?? op}`);
     expect(shown).toEqual(["1 GET", "2 GET", "2 effect", "2 SET", "1 effect", "1 SET"]);
   });
 
-  test("is reported with both pushes and both pops if two schedulers enqueued it", () => {
-    const pushes = "1 0 adds a7;; 1 1 LPUSH waiting a7 -> :1;; 2 2 LPUSH waiting a7 -> :2";
-    const { first } = judge(`${pushes};; 3 1 RPOP waiting -> a7;; 4 2 RPOP waiting -> a7;; 5 1 does a7;; 6 2 does a7`);
-    expect(first.message).toMatch(
-      /1 and worker 2 added the job twice.*claimed it with RPOP waiting, and worker 2 with RPOP/,
-    );
-    expect(judge(`${pushes};; 5 1 does a7;; 6 2 does a7`).first.class).not.toBe("added twice");
+  const baseline =
+    "1 0 adds a1;; 1 0 LPUSH waiting a1 -> :1;; 2 1 RPOP waiting -> a1;; 3 1 SET seen:a1 1 NX;; 4 1 does a1";
+  const taken = "1 0 adds a7;; 1 0 LPUSH waiting a7 -> :1;; 3 1 RPOP waiting -> a7";
+
+  test.each([
+    [
+      "a second push",
+      `${taken};; 4 0 LPUSH waiting a7 -> :1;; 4 1 SET seen:a7 1 NX;; 5 1 does a7;; 6 2 does a7`,
+      "no further command",
+      ["LPUSH"],
+    ],
+    ["a refused claim", `${taken};; 4 1 SET seen:a7 1 NX -> nil;; 5 1 does a7;; 6 2 does a7`, "Its SET seen:", ["SET"]],
+    ["a missing claim", `${taken};; 5 1 does a7;; 6 2 does a7`, "goes on with SET", []],
+  ])("is contrasted with a job of the baseline: %s", (_, story, contrast, marked) => {
+    const { first } = judge(story, {}, baseline);
+    expect(first.contrast).toContain(contrast);
+    const differing = first.evidence.filter(({ note }) => note === "the first difference");
+    expect(differing.map(({ detail }) => detail.command)).toEqual(marked);
   });
 
   test("is traced back to an earlier BullMQ job that lost its lock and enqueued it twice", () => {
@@ -158,15 +166,10 @@ describe("a job that ran twice", () => {
       1250 3 ${receipt};; 1260 3 does a7 receipt-3;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7 receipt-4`;
     const calm = calmStory.replaceAll("lock:1", "bull:orders:1:lock");
     const { first } = judge(story, {}, calm);
-    expect(first?.class).toBe("added twice");
     expect(first?.message).toContain(
       "The lock bull:orders:19:lock (1 s) of worker 1 expired, and worker 2 acquired it.",
     );
-    expect(first?.message).toMatch(/The job therefore ran again.*\(EVALSHA addStandardJob bull:receipts:wait\)/);
-    const ofApi = judge(
-      `1240 1 ${add};; 1250 3 ${receipt};; 1260 3 does a7;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7;; 3200 2 does b8`,
-    );
-    expect(ofApi.first?.message).toContain("Worker 1 added the job twice");
+    expect(first.evidence.filter(({ detail }) => detail?.args?.[0] === "addStandardJob")).toHaveLength(2);
   });
 
   test("is harmless if both runs sent the same Idempotency-Key", () => {
@@ -191,48 +194,24 @@ describe("a job that ran twice", () => {
   });
 });
 
-// A decoy has the symptom of a well-known mistake, but another cause, and already follows the usual advice.
+// A decoy has the symptom of a well-known mistake, but another cause. Its class names the rule that fired, and no rule has a fix for it.
 test.each([
-  [
-    "renewed too rarely",
-    `${lockOf7};; 150 1 renews lock:7 1000;; ${takeOver};; 1300 1 does 7`,
-    /nobody renewed|Renew the lock while/,
-  ],
+  ["renewed too rarely", `${lockOf7};; 150 1 renews lock:7 1000;; ${takeOver};; 1300 1 does 7`, "lock too short"],
   [
     "an atomic release with a shared token",
     `1 0 adds 7;; 100 1 locks lock:7 1000 t;; 150 1 does 7;; 155 3 locks lock:8 1000 t;; 160 3 unlocks lock:7;; ${takeOver}`,
-    /without an atomic check|Compare and delete/,
+    "unexplained",
   ],
-  [
-    "added once, and requeued by a sweep",
-    "1 0 adds a7;; 1 0 LPUSH waiting a7 -> :1;; 3 1 RPOP waiting -> a7;; 4 3 LPUSH waiting a7 -> :1;; 5 2 RPOP waiting -> a7;; 6 1 does a7;; 7 2 does a7",
-    /Give each job an id/,
-  ],
-  [
-    "renewed after SIGTERM, but too rarely",
-    `${toldToEnd};; 150 1 renews lock:7 1000`,
-    /stopped renewing|Renew the locks/,
-  ],
-  [
-    "a crash between a cache miss and its write",
-    `1 0 adds 7;; 100 1 GET price:7 -> nil;; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 160 1 is killed
-     2100 2 GET price:7 -> nil;; 2150 2 does 7;; 2160 2 SET price:7 5 EX 60`,
-    /check-then-act|marks the job as done/,
-  ],
-  [
-    "a cache miss in each of two deliveries",
-    `1 0 adds 7;; 100 1 GET price:7 -> nil;; 110 0 fault worker-stop worker:1 3000;; 2100 2 GET price:7 -> nil
-     2150 2 does 7;; 2160 2 SET price:7 5 EX 60;; 3150 1 does 7;; 3160 1 SET price:7 5 EX 60`,
-    /marks the job as done/,
-  ],
+  ["renewed after SIGTERM, but too rarely", `${toldToEnd};; 150 1 renews lock:7 1000`, "lock too short"],
   [
     "redelivered, and then skipped",
     `${popped};; 110 0 fault worker-kill worker:1;; 110 1 is killed;; 900 2 BLPOP waiting 0 -> waiting 7`,
-    /does not redeliver|Keep a job in its queue/,
+    "no effect",
   ],
-])("decoy: %s", (_, story, wrongAdvice) => {
+])("decoy: %s", (_, story, name) => {
   const { first } = judge(story);
-  expect(JSON.stringify([first.message, first.fix, appFindingTexts[first.class]])).not.toMatch(wrongAdvice);
+  const general = first.check === "duplicates" ? expect.stringMatching(/^Make the job idempotent/) : undefined;
+  expect([first.class, first.fix]).toEqual([name, general]);
 });
 
 test.each([

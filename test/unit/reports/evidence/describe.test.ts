@@ -1,8 +1,6 @@
 import { describe, expect, it } from "vitest";
-import type { Evidence } from "../../../../harness/contracts/check.ts";
 import type { Operation, Phase } from "../../../../harness/contracts/history.ts";
-import { describeEvent, describeEvidence } from "../../../../reports/evidence/describe.ts";
-import { overlapFinding } from "../../../fixtures/results/lock-result.ts";
+import { describeEvent, nameActor } from "../../../../reports/evidence/describe.ts";
 
 const operations: Operation[] = [
   ..."arrive deliver acquire look extend lost effect ack release skip fault worker round sample witness trace".split(
@@ -12,35 +10,25 @@ const operations: Operation[] = [
 const phases: Phase[] = ["invoke", "ok", "fail", "info"];
 
 describe("describing history events in words", () => {
-  it("a finding's event list states the shared round, key and job once, and counts time from the first event", () => {
-    const { common, events } = describeEvidence(overlapFinding().evidence as Evidence[]);
-    expect(common).toEqual(["round 2", "key webhook:r2-41", "job r2-41"]);
-    expect(events[0]).toMatchObject({
-      sinceFirstMs: 0,
-      actor: "worker 1",
-      what: "gets the job",
-      facts: [],
-    });
-    expect(events[8]).toMatchObject({
-      sinceFirstMs: 1503.6,
-      actor: "worker 3",
-      what: "is granted the lock",
-      facts: ["token 19be77aa…", "valid 500 ms more"],
-    });
-  });
-
   it("a finding's event list distinguishes a restarted worker from its earlier process", () => {
-    const { events } = describeEvidence([
-      { atNs: 0, round: 1, arm: "a", op: "lost", phase: "info", worker: 2, incarnation: 3 },
-    ]);
-    expect(events[0]?.actor).toBe("worker 2.3");
+    expect(nameActor({ atNs: 0, round: 1, arm: "a", op: "lost", phase: "info", worker: 2, incarnation: 3 })).toBe(
+      "worker 2.3",
+    );
   });
 
   it("a finding's event list shows Redis commands in their usual syntax, with tokens and scripts abbreviated", () => {
-    const on = (detail: Record<string, unknown>) =>
-      describeEvidence([
-        { atNs: 0, round: 1, arm: "a", op: "trace", phase: "info", worker: 0, detail: { node: 2, ...detail } },
-      ]).events.map(({ actor, what }) => `${actor} ${what}`)[0];
+    const on = (detail: Record<string, unknown>) => {
+      const event = {
+        atNs: 0,
+        round: 1,
+        arm: "a",
+        op: "trace",
+        phase: "info",
+        worker: 0,
+        detail: { node: 2, ...detail },
+      };
+      return `${nameActor(event)} ${describeEvent(event)}`;
+    };
     const command = (text: string, more = {}) => {
       const [name, ...args] = text.split(" ");
       return on({ kind: "command", command: name, physicalKey: "lock:k1", args, client: "127.0.0.1:1", ...more });
@@ -65,11 +53,4 @@ describe("describing history events in words", () => {
       }
     }
   });
-});
-
-it("evidence shows a long key in full once, and abbreviates it afterwards", () => {
-  const key = "billing:eu-west:customer:1000427:invoice:k1";
-  const asks = { atNs: 0, round: 1, arm: "a", worker: 1, op: "acquire", phase: "invoke", key, note: `asks for ${key}` };
-  const { common, events } = describeEvidence([asks]);
-  expect([common, events[0].note]).toEqual([["round 1", `key ${key}`], "asks for …:k1"]);
 });

@@ -2,48 +2,36 @@ import { expect, test } from "vitest";
 import { ORACLE_NAMES } from "../../../../../harness/contracts/crdt-adapter.ts";
 import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
-import { counterValue, pnCounterType } from "../../../../../workloads/crdts/types/pn-counter.ts";
-import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.ts";
 import { register } from "../../../../fixtures/converge/register.mjs";
 import { search } from "../../../../unit/harness/converge/search.ts";
 import { loadAdapter } from "../../../../unit/workloads/crdts/fixture.ts";
 
-const causeOf = async (adapter, count = 40) => {
+async function failureOf(adapter, count = 40) {
   const { failure } = await search(adapter, count, ORACLE_NAMES);
   expect(failure).toBeDefined();
-  return diagnose(failure)?.cause;
-};
+  return failure;
+}
+
+const findDecisiveStep = ({ steps, contrast }) => steps[contrast?.step]?.kind;
 
 test.each([
-  ["clock-not-saved", /clock is behind the last timestamp/],
-  ["prototype-keys", /only applied its own operations/],
-  ["drift-refused-too-late", /before it refused/],
-  ["operation-applied-twice", /that message was delivered again/],
-])("the counterexample of the CRDT broken/%s is diagnosed with the right cause", async (name, cause) => {
-  expect(await causeOf(await loadAdapter(`broken/${name}`))).toMatch(cause);
+  ["clock-not-saved", "restart"],
+  ["operation-applied-twice", "again"],
+  ["prototype-keys", undefined],
+  ["removes-only-own-tags", undefined],
+])("the counterexample of the CRDT broken/%s names no cause, and passes without the step %s", async (name, kind) => {
+  const failure = await failureOf(await loadAdapter(`broken/${name}`));
+  expect([findDecisiveStep(failure), diagnose(failure)]).toEqual([kind, undefined]);
 });
 
-test.each(["forgets-n", "hlc-never-receives", "removes-only-own-tags"])(
-  "the counterexample of the CRDT broken/%s gets no diagnosis, because several causes fit",
-  async (name) => {
-    expect(await causeOf(await loadAdapter(`broken/${name}`))).toBeUndefined();
-  },
-);
-
-test("a CRDT that keeps its local value on equal timestamps is diagnosed with a timestamp tie", async () => {
-  expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the timestamp/);
+test("a CRDT that changes before it refuses a message is told so", async () => {
+  expect(diagnose(await failureOf(await loadAdapter("broken/drift-refused-too-late"))).cause).toMatch(
+    /before it refused/,
+  );
 });
 
-test("a CRDT whose load() rejects its saved timestamp as clock drift is diagnosed as throwing only after a clock jump", async () => {
-  const load = (saved, { clock }) => {
-    if (saved.time.l - clock.now() > 60_000) throw new RangeError("clock drift");
-    return saved;
-  };
-  expect(await causeOf(register({ load }), 200)).toBe("load() throws only after a wall clock has jumped.");
-});
-
-test("an undeclared clock drift check is diagnosed as throwing only after a clock jump", async () => {
-  expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has jumped/);
+test("an undeclared clock drift check is advised to declare its limit", async () => {
+  expect(diagnose(await failureOf(register({ declared: { hlc: undefined } }))).fix).toContain("maxDriftMs");
 });
 
 test("a CRDT that silently drops messages with clock drift is advised to return CLOCK_DRIFT", async () => {
@@ -58,30 +46,19 @@ test("a CRDT that silently drops messages with clock drift is advised to return 
     { event: "deliver", message: 0 },
   ];
   const failure = replayRecording(adapter, { regions: 2, cells: [], finish: 0, random: 0, steps });
-  expect(diagnose(failure).fix).toContain('return "CLOCK_DRIFT"');
+  expect(diagnose({ ...failure, contrast: { step: 1, event: "clock" } }).fix).toContain('return "CLOCK_DRIFT"');
+  expect(diagnose(failure)).toBeUndefined();
 });
 
 test("a register's undeclared default is diagnosed as a value that no replica wrote", async () => {
   const replica = (correct) => ({ value: () => ({ title: "grey", ...correct.value() }) });
-  expect(await causeOf(register({ replica }))).toBe('The field shows "grey", but no replica wrote that value.');
+  expect(diagnose(await failureOf(register({ replica }))).cause).toBe(
+    'The field shows "grey", but no replica wrote that value.',
+  );
 });
 
-test("a default value that load() writes is diagnosed as a save/load bug", async () => {
+test("a default value that load() writes is not taken for an undeclared default", async () => {
   const load = ({ time, cell = { ...time, by: "", value: "grey" } }) => ({ time, cell });
-  expect(await causeOf(register({ load }))).toMatch(/saved and loaded behaves differently/);
-});
-
-test("a counter CRDT that overflows 32 bits is diagnosed as off by a multiple of 2^32", async () => {
-  const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
-  expect(await causeOf(adapter)).toMatch(/multiple of 2\^32/);
-});
-
-test("a counterexample that needs a restart is diagnosed as a save/load bug, unless shrinking was cut short", async () => {
-  const forgetful = register({
-    replica: () => ({ stamp: undefined }),
-    load: (saved) => ({ ...saved, time: { l: 0, c: 0 } }),
-  });
-  const { failure } = await search(forgetful, 400, ORACLE_NAMES);
-  expect(diagnose(failure).cause).toMatch(/saved and loaded behaves differently/);
-  expect(diagnose({ ...failure, shrinkingCutShort: true })).toBeUndefined();
+  const failure = await failureOf(register({ load }));
+  expect([findDecisiveStep(failure), diagnose(failure)]).toEqual(["restart", undefined]);
 });

@@ -1,6 +1,5 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
 import { applyPlanDefaults } from "../../../../../harness/converge/plan.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
@@ -72,7 +71,7 @@ test("a replica cloned from another's saved state fails if it keeps the original
   expect((await search(keepsAuthor)).failed).toEqual({});
   expect((await search(logCounter({}), 60, undefined, { copies: true })).failed).toEqual({});
   const { failure } = await search(keepsAuthor, 60, undefined, { copies: true });
-  expect(diagnose(failure).cause).toContain("loaded under another id");
+  expect(failure.contrast.event).toBe("copy");
   expect(replayRecording(keepsAuthor, failure.recording).oracle).toBe(failure.oracle);
 });
 
@@ -93,7 +92,7 @@ test("overlapping calls expose a CRDT whose receive() awaits between its read an
   expect(await run(waiting(true), undefined)).toBeUndefined();
   expect(await run(waiting(false), true)).toBeUndefined();
   const failure = await run(waiting(true), true);
-  expect(diagnose(failure).cause).toContain("overlap");
+  expect(failure.steps.filter(({ overlaps }) => overlaps)).toHaveLength(1);
   expect((await replayRecording(waiting(true), failure.recording)).oracle).toBe(failure.oracle);
   expect((await replayRecording(waiting(false), failure.recording)).oracle).toBe("");
 });

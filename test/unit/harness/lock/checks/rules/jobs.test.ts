@@ -75,7 +75,7 @@ describe("a job that is done twice", () => {
 });
 
 describe("a job that is not done", () => {
-  const { said, cause, story, found } = about(/^lost work/, excusing);
+  const { said, story, found } = about(/^lost work/, excusing);
   const NEVER = "never executed";
   const drained = [arrival("j1", 5), milestone(9_000, "drained")];
   const lasting = (durationUs) => ({
@@ -98,14 +98,6 @@ describe("a job that is not done", () => {
   const skip = (more) => event([150, "skip", "info", { worker: 1, job: "j1", execution: "j1/1@1.1", ...more }]);
   const threw = skip({ outcome: "failed", error: "boom" });
   const done = (reason) => attempt(2, [500, 510], { attempt: 2, reason });
-  rule(
-    "a job that never completed is blamed on a done marker that was set after the job threw",
-    (events) => cause([drained, hold(1, 100, 200), events]),
-    [[threw, done("done")], has("observed: The job threw an error")],
-    [[threw, done("open")], ""],
-    [[skip({ outcome: "failed" }), done("done")], ""],
-    [[skip({ outcome: "left", error: "boom" }), done("done")], ""],
-  );
   rule(
     "a job that never completed is reported with the outcome of its last attempt",
     (events) => found([drained, events])[0]!.message.replace("Job j1 was never executed: ", ""),

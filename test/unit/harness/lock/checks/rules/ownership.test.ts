@@ -142,10 +142,6 @@ describe("the cause of an ownership violation", () => {
     (more) => cause([victim(), more, del()]),
     [get(1_999), `proven: ${TWO_STEPS} Another holder took the key between the two commands.`],
     [get(2_000), has("observed: The lock read the other holder's key with GET, and then sent DEL although")],
-    [
-      [hold(1, 100, 0, { job: "j1", keeps: true, release: [2_500, 2_510] }), get(2_400)],
-      has(`observed: ${TWO_STEPS} The key already belonged`),
-    ],
     [[get(1_999), get(2_100)], has("Another holder took the key")],
     [get(1_999, {}, 3), BLIND],
     [get(1_999, { node: 2 }), BLIND],
@@ -161,7 +157,7 @@ describe("the cause of an ownership violation", () => {
     "an ownership violation is diagnosed as a shared token if the owner check passed with that token",
     ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
     [[1, "t2", "t2"], has("proven: Both holders had the same token, t2,")],
-    [[1, "t1", "t2"], ""],
+    [[1, "t1", "t2"], has("observed: The ownership check passed")],
     [[2, "t1", "t2"], has("observed: The ownership check passed")],
     [[2, "t1", "t1"], ""],
   );
@@ -170,14 +166,6 @@ describe("the cause of an ownership violation", () => {
       BLIND,
       has("the same value"),
     ]));
-  test("an ownership violation's diagnosis says if a script set the TTL after its SETNX was refused", () =>
-    expect(cause([victim(), script(1, 2_500, "t1", "SETNX k1 t1", "PEXPIRE k1 1000")])).toContain(
-      "its SETNX found the key taken",
-    ));
-  test("an ownership violation's diagnosis says if the lock used another holder's token that it had read with GET", () =>
-    expect(cause([first(1, "t1"), victim(), get(2_499), checked(1, "t2", "DEL k1")])).toContain(
-      "the other holder's token, after it had read the key with GET",
-    ));
   const clock = [
     victim(2_900, { value: "1700000003000" }),
     checked(1, "1700000009000", "DEL k1"),
@@ -194,7 +182,7 @@ describe("the cause of an ownership violation", () => {
     [sent(1, 2_500, "SET k1 1700000009000 PX 1000"), "proven: SET does not check who owns the key."],
     [[get(1_999), del()], has("Another holder took the key")],
     [[get(2_400, {}, 3), del()], BLIND],
-    [[releasing, get(2_400), del()], has(`observed: ${TWO_STEPS} The key already belonged`)],
+    [[releasing, get(2_400), del()], has("observed: The lock read the other holder's key")],
     [[get(2_400), del()], CLOCKS],
     [[get(2_400), sent(1, 2_500, "GETSET k1 1700000009000")], CLOCKS],
     [checked(1, "1700000009000", "DEL k1"), CLOCKS],

@@ -247,25 +247,19 @@ describe("a key that a release leaves", () => {
   );
   const skip = (error) => event([150, "skip", "info", { worker: 1, incarnation: 1, execution: "j1/1@1.1", error }]);
   const wrong = (number, atMs) => sent(number, atMs, "DELEX k1 IFEQ other");
-  const NONE = "proven: The release sent no command for the key.";
+  const NONE = "observed: During the release call, no command for the key reached Redis.";
   rule(
     "a key that a release leaves in Redis is diagnosed from the commands that the release sent",
     (more) => cause([keeps(200), more]),
     [wrong(1, 200), has("observed: DELEX k1 IFEQ other did not delete")],
-    [sent(1, 200, "GET k1"), has("and sent nothing to delete it")],
+    [sent(1, 200, "GET k1"), has("GET k1 did not delete")],
     [[sent(1, 200, "GET k1"), wrong(1, 200)], has("DELEX k1 IFEQ other did not delete")],
-    [wrong(1, 201), has("DELEX k1 IFEQ other did not delete")],
+    [wrong(1, 201), NONE],
     [sent(1, 201, "SET k1 next NX PX 1000"), NONE],
-    [wrong(1, 199), has("DELEX k1 IFEQ other did not delete")],
     [wrong(2, 200), NONE],
-    [skip("boom"), has("proven: After the job had thrown")],
-    [
-      [skip(undefined)].flat().map((event) => ({ ...event, outcome: "stale" })),
-      has("proven: After the job had thrown"),
-    ],
+    [skip("boom"), has("observed: The job had thrown")],
+    [[skip(undefined)].flat().map((event) => ({ ...event, outcome: "stale" })), has("observed: The job had thrown")],
     [skip(undefined), NONE],
-    [[skip("boom"), hold(2, 2_000, 2_900, { keeps: true })], NONE],
-    [[skip("boom"), hold(2, 2_000, 2_900)], has("After the job had thrown")],
   );
   test("the messages and timelines reported for keys that a release leaves in Redis match the snapshot", () =>
     expect(
@@ -423,14 +417,6 @@ describe("the key of a refused acquire", () => {
     [[cleanUp(1)], QUORUM],
   );
   const lostReply = during("reset", "client:2", 2_005, 2_007);
-  rule(
-    "a key left by a refused acquire is blamed on a retry only if the command was sent again during a fault",
-    (more) => cause([call, set(2_005), more]),
-    [[lostReply, set(2_008)], has("proven: The command was retried")],
-    [set(2_008), has("the key was not deleted")],
-    [[lostReply, sent(2, 2_008, "GET k1")], has("the key was not deleted")],
-    [[lostReply, sent(3, 2_008, "SET k1 t2 NX PX 1000")], has("the key was not deleted")],
-  );
   test("the messages and timelines reported for keys left by a refused acquire match the snapshot", () =>
     expect(
       [

@@ -81,10 +81,6 @@ describe("a grant without its key", () => {
     [sent(2, 2_005, "GET k1"), has("without writing to Redis")],
     [fault, has("observed: The lock was granted during the fault partition")],
   );
-  test("if an acquire succeeds without writing its key while a key without a TTL exists, the advice is to let Redis expire the key", () =>
-    expect(story([hold(1, 1_500, 2_500, { nodes: [] }), sent(1, 1_500, "SETNX k1 t1"), keyless(), set(2)])).toContain(
-      "Let Redis expire",
-    ));
   test("the messages and timelines reported for acquires that succeed without a key match the snapshot", () =>
     expect(
       [story([rival, keyless(), set(2)]), story([seen, keyless(), fault]), story(keyless({ nodes: [1] }), three)].join(
