@@ -83,7 +83,6 @@ const ADVICE_BY_FAULT = [
     event: "repeat",
     fix: "If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
   },
-  { fault: "clock", event: "clock", fix: "If your clock skew is bounded, declare `maxClockSkewMs`." },
   {
     fault: "reordering",
     event: "arrive",
@@ -229,12 +228,8 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: "If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
     };
   }
-  if (!failsWithoutFaults(failure)) {
-    const advice = ADVICE_BY_FAULT.find(
-      ({ fault, event }) => needs.includes(fault) && failure.contrast?.event === event,
-    );
-    return advice?.fault === "clock" && failure.maxClockSkewMs !== undefined ? undefined : { fix: advice?.fix };
-  }
+  if (!failsWithoutFaults(failure))
+    return ADVICE_BY_FAULT.find(({ fault, event }) => needs.includes(fault) && failure.contrast?.event === event);
   if (oracle !== "SYNC-CHANGED" || failure.about === TEMPORARY_REVERT) return undefined;
   return {
     cause: `Only this replica made changes.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,

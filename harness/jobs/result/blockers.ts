@@ -26,7 +26,7 @@ function listWorkerDeaths(round: IndexedRound, untilNs = Infinity) {
  */
 export function describeWorkerDeaths(
   round: IndexedRound,
-  { process, untilNs }: { process?: string; untilNs?: number } = {},
+  { process, untilNs }: { process?: string | undefined; untilNs?: number } = {},
 ): string {
   const deaths = listWorkerDeaths(round, untilNs).filter(
     (death) => process === undefined || processOf(death) === process,

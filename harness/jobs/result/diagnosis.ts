@@ -170,17 +170,12 @@ function explainLostLock(round: IndexedRound, lost: LockHold, effects: readonly 
       process: processOf(lost),
     };
   if (!fault) return { class: "lock too short", message: handOver, fix };
-  return { class: classifyFault(fault), message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
+  const name = fault.effects.worker === "stopped" ? "worker stood still" : "server away";
+  return { class: name, message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
 }
 
 const findHeldSinceNs = ({ marks }: IndexedRound, fault: AppFault | undefined): number | undefined =>
   marks("aimed").find(({ detail }) => detail.fault === fault?.id)?.detail.heldSinceNs;
-
-function classifyFault({ name, effects }: AppFault): string {
-  if (effects.worker === "stopped") return "worker stood still";
-  if (name === "postgres-restart") return "PostgreSQL away";
-  return effects.server === undefined ? "connection lost" : "Redis away";
-}
 
 /** Finds a fault that hit one of the job's workers after its first command for the job, and before the repeat. */
 function findInterruption(
@@ -219,10 +214,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const heldSinceNs = findHeldSinceNs(round, fault);
     const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
-    const then = later
-      ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, but the job still had no effect.`
-      : "No other worker picked up the job.";
-    const message = `${capitalizeFirstWord(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capitalizeFirstWord(describeExit(end))}. ${then}`;
+    const message = `${capitalizeFirstWord(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capitalizeFirstWord(describeExit(end))}.${later ? "" : " No other worker picked up the job."}`;
     const { gets, does } = command.detail;
     // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
@@ -238,9 +230,6 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
       process,
     };
   }
-  const last = ofWorkers.at(-1);
-  const message = last
-    ? `The last command about job ${job} came from ${formatWorkerName(last)}: ${formatCommand(last)}.`
-    : `No worker sent a command that mentions job ${job}.`;
+  const message = ofWorkers.length > 0 ? "" : `No worker sent a command that mentions job ${job}.`;
   return { class: "no effect", message, evidence };
 }

@@ -48,11 +48,14 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const keys = kind === "lost" ? findBlockingKeys(trial.events, record.rounds[0]!, units) : [];
   const process = best.process ?? best.fault?.process;
-  const death = process && describeWorkerDeaths(trial.events, { process });
+  // Nothing ties the job to one of several faults, unless its diagnosis names the process.
+  const death =
+    (process || (kind === "lost" && trial.events.faults.length === 1)) &&
+    describeWorkerDeaths(trial.events, { process });
   const loss = [
     `${capitalizeFirstWord(formatJobList(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
-    keys.length > 0 ? describeBlockingKeys(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
+    keys.length > 0 ? describeBlockingKeys(trial.events, keys) : death,
     storedIn.length > 0 && `Job data may still be in ${storedIn.join(", ")}.`,
     givenUp.length > 0 && `The queue's failed jobs are in ${givenUp.join(", ")}.`,
   ];
@@ -65,14 +68,6 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
     ...contrastWithBaselineJob(best.evidence.length > 0 ? best.evidence : trial.faults.flatMap(eventsOfFault), record),
     suspects: best.fault && trial.faults.includes(best.fault) ? [trial] : together,
   };
-}
-
-/** Describes a lost job whose cause is unproven. A worker's death is mentioned only if it was the only fault, because nothing ties the job to one of several. */
-function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis): string {
-  if (diagnosis.class !== "no effect" || events.faults.length === 0) return "";
-  return events.faults.length === 1
-    ? describeWorkerDeaths(events)
-    : "The recorded events do not show which fault caused this.";
 }
 
 const sortEvents = (events: readonly Evidence[]): Evidence[] =>

@@ -16,17 +16,9 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "A worker died before it acknowledged its job",
     why: "The queue does not know that the job was done, so it redelivers the job to another worker.",
   },
-  "Redis away": {
-    title: "Redis did not answer for longer than the lease",
-    why: "During the outage, no worker can renew a lock or acknowledge a job, so the leases expire.",
-  },
-  "PostgreSQL away": {
-    title: "PostgreSQL restarted, and a job was done again",
-    why: "A job whose statement fails is retried from the start. Without the reply to a COMMIT, a worker cannot know whether it took effect.",
-  },
-  "connection lost": {
-    title: "A server's reply was late or lost, and a job ran twice",
-    why: "Without the reply, a worker cannot know whether the server executed the command. A late reply can grant a lock that has already expired.",
+  "server away": {
+    title: "A lease ended while its server did not answer",
+    why: "During an outage, no worker can renew a lock or acknowledge a job.",
   },
   "lock too short": {
     title: "The lock expired while its holder was working",

@@ -27,6 +27,16 @@ export function findCauses(service: Service, { kind, property, trial }: Failure)
   return listFaultedServers(service);
 }
 
+/** Notes whether BullMQ gave up a job that stalled too often. Only its script's commands show that. */
+export function watchForStalledJobs(service: Service): void {
+  const { traffic } = service.place.scene;
+  const { onExecuted } = traffic;
+  traffic.onExecuted = (command, sender) => {
+    onExecuted?.(command, sender);
+    service.hasStalledTooOften ||= command.words.includes("job stalled more than allowable limit");
+  };
+}
+
 /** Lists the events that raced with a held step. A half-added job is one cause, whichever event gave a worker the time to take it. */
 export function listOrdinaryEvents({ place: { scene }, workers }: Service): string[] {
   return scene.traffic.struck.flatMap(({ meanwhile, at }) => {

@@ -24,20 +24,16 @@ import type { Failure } from "../result/explain.ts";
 import { describeLateJob, MISSED_CRON_RUN_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listFaultedServers } from "./causes.ts";
 import { findShutdownBeforeDuplicate } from "./deploys.ts";
-import { describeExpiredLease } from "./expired-lease.ts";
 import { isColdStart } from "./loads.ts";
 import { SINGLE_WORKER_NOTE, SINGLE_WORKER_WORKLOAD } from "./ordinary-events.ts";
 import { describeInactivity } from "./residue.ts";
 
 const LOG_LINE_MAY_BE_LOST_HINT =
   "If the program logs a job after doing it, the job may be done, and only its log line lost. --effect-sql and --effect-http observe the real effect instead of the log.";
-const BULLMQ_STALLED_ERROR = "job stalled more than allowable limit";
 const STALLED_TOO_OFTEN_HINT =
   "BullMQ moved a job to its failed set, because the job stalled too often. By default, a job may stall only once. Raise maxStalledCount in the Worker's options.";
 const ADD_JOB_ID_HINT =
   "The job cannot be identified, because effects were only counted. Include the job's {id} or {uuid} in each effect.";
-const POOL_EXHAUSTED_HINT =
-  "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
 const POSSIBLE_DUPLICATE_HINT =
   "A missed cron run followed by a duplicate can look like one late run. To tell them apart, capture each run's name with a group in --effect.";
 const CRON_FIRED_AFTER_PAUSE_ADVICE =
@@ -220,8 +216,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   if (ignored) return [lost, describeIdempotencyKeyReuse(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
-  if (service.executed.some(({ command }) => command.words.includes(BULLMQ_STALLED_ERROR)))
-    return [lost, STALLED_TOO_OFTEN_HINT];
+  if (service.hasStalledTooOften) return [lost, STALLED_TOO_OFTEN_HINT];
   return [
     lost,
     ...(findJobName(service, harm) === undefined ? [ADD_JOB_ID_HINT] : []),
@@ -241,8 +236,6 @@ function describeDuplicate(service: Service, record: AppRecord, harm: Failure): 
   const { nameWorker } = service;
   const effects = appliedEffects(harm.units[0]!);
   const stop = findShutdownBeforeDuplicate(service, harm.units[0]!);
-  const cause =
-    describeExpiredLease(service, effects) ?? (wasPausedWhenCronWasDue(service) && CRON_FIRED_AFTER_PAUSE_ADVICE);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
     `${formatJobLabel(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
@@ -253,7 +246,7 @@ function describeDuplicate(service: Service, record: AppRecord, harm: Failure): 
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? formatNanoseconds(atNs)}: ${text}`,
       ),
     ...(stop ? [`Before the repeat, ${describeShutdown(stop, nameWorker(stop.worker))}.`] : []),
-    ...(cause ? [cause] : []),
+    ...(wasPausedWhenCronWasDue(service) ? [CRON_FIRED_AFTER_PAUSE_ADVICE] : []),
   ];
 }
 
@@ -298,9 +291,6 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
     ...quoteRejectedRequests(service, refusals),
     kind === "stuck process" && probe ? listInactiveWorkers(service, probe.offeredNs, refusals) : [],
     RESTART_OUTCOME_MESSAGES[kind] ?? [],
-    kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times)
-      ? POOL_EXHAUSTED_HINT
-      : [],
   ].flat();
 }
 

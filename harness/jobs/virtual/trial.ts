@@ -20,8 +20,8 @@ import { readJobs } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
+import { watchForStalledJobs } from "./causes.ts";
 import { trackJobsInterruptedByShutdown } from "./deploys.ts";
-import { recordExecutedCommands } from "./expired-lease.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listWorkloads, runWorkload } from "./loads.ts";
 import { listSingleWorkerWorkload, runSingleWorker, SINGLE_WORKER_WORKLOAD } from "./ordinary-events.ts";
@@ -40,7 +40,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const stored = openQueueInspector(service);
   const findUntaken = createUnconsumedQueueCheck(service, stored);
   const warnOfDeploys = trackJobsInterruptedByShutdown(service);
-  recordExecutedCommands(service);
+  watchForStalledJobs(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {

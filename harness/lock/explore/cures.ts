@@ -126,7 +126,7 @@ function blameLeftover(
  * acquire the lock.
  */
 async function restartWorker(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
-  const { round, faultCalls = [] } = played;
+  const { round } = played;
   const isShown = ({ execution }: AcquireReleaseCycle): boolean =>
     finding.evidence.some((event) => event.op === "acquire" && event.execution === execution.id);
   const failing =
@@ -144,19 +144,8 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
   );
   if (!again || !hasRecovered || !isCured(finding, again)) return undefined;
 
-  const hit = faultCalls.find((call) => call !== undefined);
-  const threw = listLockCycles(round).findLast(
-    ({ execution, ending, endNs }) =>
-      execution.worker === worker &&
-      execution.incarnation === incarnation &&
-      ending === "threw" &&
-      endNs <= failing.startNs,
-  );
-  const origin = hit
-    ? `After the fault at its ${hit.command}${describePlace(hit.place)}`
-    : `After an earlier call ${(threw ?? earlier).ending}`;
   const isRenewal = finding.property === "renewal";
-  const cause = `${origin}, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
+  const cause = `After an earlier call, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
   const fix =
     "Reset what the lock keeps in memory, such as a flag, a promise, a timer or a closed connection, on every path out of the call (`finally`).";
   // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the worker helped".

@@ -63,8 +63,7 @@ function findCause(
   const fix = suggestIdempotencyFix(ruling, profiler.profiles.get(actions[0]!)!);
   // A job that reads something right after taking its lock may already check whether it is done.
   const afterLock = lock && steps.slice(lock.takenAt + 1).find(({ at }) => !/^BEGIN/i.test(at.command));
-  const unlessChecked = (advice: string): string =>
-    afterLock && isRead(afterLock.at.command.split(" ", 1)[0]!) ? fix : advice;
+  const mayCheck = afterLock && isRead(afterLock.at.command.split(" ", 1)[0]!);
   if (mode === "redelivered-and-killed")
     return {
       cause: "The second worker skipped the job but acknowledged it.",
@@ -76,7 +75,7 @@ function findCause(
     const freed = mode === "redelivered-late" ? "has expired" : "is free again";
     return {
       cause: `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery.`,
-      fix: unlessChecked("While holding the lock, check whether the job is already done."),
+      fix: mayCheck ? fix : "While holding the lock, check whether the job is already done.",
     };
   }
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
@@ -84,16 +83,8 @@ function findCause(
   if (!lock) return { cause: `No lock keeps the second worker out while the first is about to send its ${step}.`, fix };
   if (pause.name === LONG_PAUSE)
     return { cause: `The first worker continued after ${lock.name} had expired. ${NEVER_PAUSED_HINT}`, fix };
-  if (pausedAt <= lock.takenAt)
-    return {
-      cause: `The first worker took ${lock.name} only after the second had done the job.`,
-      fix: unlessChecked("Check whether the job is done after you acquire the lock."),
-    };
-  if (pausedAt > lock.releasedAt)
-    return {
-      cause: `The first worker had released ${lock.name} before its ${step}, so the second took it.`,
-      fix: "Release the lock last.",
-    };
+  if (pausedAt <= lock.takenAt || pausedAt > lock.releasedAt)
+    return { cause: `The first worker did not hold ${lock.name} at its ${step}.`, fix };
   // The lock may expire after the pause, so the job's whole work under it counts.
   const heldMs = (steps[lock.releasedAt - 1]!.atMs ?? 0) - (steps[lock.takenAt]!.atMs ?? 0);
   if (lock.ttlMs !== undefined && heldMs > lock.ttlMs)
@@ -101,15 +92,8 @@ function findCause(
       cause: `The first worker still ran after ${lock.name} had expired. Its TTL is ${formatDuration(lock.ttlMs)}, but the job needs it for ${formatDuration(heldMs)}.`,
       fix: "Give the lock a TTL that outlasts the slowest job, or extend that key before it expires.",
     };
-  if (run.outcome?.redelivery === "waited")
-    return {
-      cause: `The second worker waited while the first held ${lock.name}, and then did the work again.`,
-      fix: "Check whether the job is done after you acquire the lock, with a read that sees what the first worker committed.",
-    };
-  return {
-    cause: `The first worker held ${lock.name}, and that did not keep the second out.`,
-    fix: "Check that both use the same lock name, and what the job does if it cannot acquire the lock.",
-  };
+  const second = run.outcome?.redelivery === "waited" ? "waited, and then did the work again" : "did the work anyway";
+  return { cause: `The first worker held ${lock.name}. The second ${second}.`, fix };
 }
 
 /** The line of the user's code that wrote what a redelivery harmed. Undefined unless exactly one line did. */

@@ -7,7 +7,6 @@ import { getOrCompute } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
 import { listRedisDatabases } from "../../sandbox/servers/addresses.ts";
 import { findUserServerAddresses, redirectAddressesToTestServers } from "../../sandbox/servers/own-servers.ts";
-import type { CommandLine } from "../../simulation/redis/model.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
@@ -45,8 +44,8 @@ const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
 export class Service {
-  /** The first commands that Redis has executed, kept to explain a duplicate or a missing log line. */
-  readonly executed: { command: CommandLine; worker: number; atNs: number }[] = [];
+  /** Whether BullMQ failed a job because it had stalled too often. */
+  hasStalledTooOften = false;
   readonly plan: AppPlan;
   readonly place: AppPlace;
   readonly sim: Sim;

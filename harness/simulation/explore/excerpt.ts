@@ -31,14 +31,13 @@ const ERROR_LINE_PATTERN = /error|fail|cannot|refused/i;
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|merge|commit|rollback)$/;
 const EMPTY_REPLY = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
-export function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "text">): boolean {
+function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "text">): boolean {
   const [name = "", subcommand] = text.toLowerCase().split(" ", 2);
   return kind === "command" && (OTHER_WRITES.test(name) || isRedisWrite(name, subcommand) || isSqlWrite(text));
 }
 
 const isFault = ({ kind, fault }: RecordedTimelineEntry): boolean => kind === "fault" || fault !== undefined;
-export const isLibraryEntry = ({ place = "" }: RecordedTimelineEntry): boolean =>
-  findPackageOfFile(place) !== undefined;
+const isLibraryEntry = ({ place = "" }: RecordedTimelineEntry): boolean => findPackageOfFile(place) !== undefined;
 
 const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   violation: 100,

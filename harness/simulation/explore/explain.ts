@@ -8,7 +8,6 @@ import { mergeRelatedTimelineEntries } from "../../traffic/join-entries.ts";
 import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
-import { findRacingCommands } from "./racing-commands.ts";
 
 /** Converts a recorded timeline to the entries that reports store and display. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
@@ -25,20 +24,9 @@ export function explainViolation(
     span,
     subjects,
   });
-  // List the commands that raced with a delayed command, except for scenario findings (those with `subjects`). Their excerpts already
-  // show the competing request's commands.
-  const faults = timeline.faults.map((struck) => ({
-    ...struck,
-    overtakers: subjects ? [] : findRacingCommands(struck, timeline.entries),
-  }));
+  const { faults } = timeline;
   const mentions = [
-    ...faults.flatMap(({ fault, overtakers, ...where }) => [
-      ...annotateCallSite(where, `Fault: ${describeFault(fault)}`, cwd),
-      ...overtakers.map((one) => ({
-        place: one.place,
-        note: `${one.process} sent this while a fault was delaying ${fault.at.process}.`,
-      })),
-    ]),
+    ...faults.flatMap(({ fault, ...where }) => annotateCallSite(where, `Fault: ${describeFault(fault)}`, cwd)),
     ...excerpt.flatMap(({ kind, place, process, text }) =>
       kind === "life" ? { place, note: `${process} ${text}` } : [],
     ),
@@ -46,18 +34,10 @@ export function explainViolation(
     ...excerpt,
   ];
   return {
-    steps: faults.map(
-      ({ fault, overtakers, ...where }) =>
-        describeFault(fault, formatCallSite(where, cwd)) + describeOvertakers(overtakers, cwd),
-    ),
+    steps: faults.map(({ fault, ...where }) => describeFault(fault, formatCallSite(where, cwd))),
     timeline: excerpt.map((entry) => toStored(entry, cwd)),
     sources: quoteSource(mentions, cwd),
   };
-}
-
-function describeOvertakers(entries: readonly RecordedTimelineEntry[], cwd: string): string {
-  const sent = entries.map((one) => `${one.process} sent ${one.text.split(" ", 1)[0]} at ${formatCallSite(one, cwd)}`);
-  return sent.length === 0 ? "" : ` Meanwhile, ${sent.join(", and ")}.`;
 }
 
 const toStored = (

@@ -112,7 +112,7 @@ await client.query("insert into orders values ($1)", ["@"]);`);
   expectOwnLines(read("timeline.txt"), "app.mjs", 10);
 });
 
-test("if a Redis command's reply is delayed, the counterexample shows only those other processes' writes that changed its key meanwhile", async () => {
+test("if a Redis command's reply is delayed, the counterexample shows the other process's write that changed its key meanwhile", async () => {
   const files = {
     "app.mjs": `${IOREDIS}\nawait redis.get("price");`,
     "other.mjs": numbered(`${IOREDIS}
@@ -124,8 +124,8 @@ await new Promise((resolve) => setTimeout(resolve, 1_000));
 await redis.del("price");`),
     "app.sim.mjs": FAILS.replace('sim.spawn("./app.mjs");', 'sim.spawn("./app.mjs"); sim.spawn("./other.mjs");'),
   };
-  const { steps } = await replay(files, [{ name: "delay-reply", ms: 500, at: at("GET price") }]);
-  expect(steps).toEqual([expect.stringMatching(/late\. Meanwhile, other-1 sent SET at other\.mjs:6\.$/)]);
+  const { timeline } = await replay(files, [{ name: "delay-reply", ms: 500, at: at("GET price") }]);
+  expect(timeline).toContainEqual(expect.objectContaining({ process: "other-1", place: "other.mjs:6" }));
 });
 
 test("a fault on a command inside a helper function also names the caller's line", async () => {

@@ -32,9 +32,9 @@ test.each([
 
 test("a fault's advice is given only if the run passes without that fault", () => {
   const advise = (event) =>
-    diagnose({ ...failureOf(["add()", "clock", "reordering"]), contrast: event && { event } }).fix;
-  expect(["clock", "arrive", "restart", undefined].map(advise)).toEqual([
-    expect.stringContaining("maxClockSkewMs"),
+    diagnose({ ...failureOf(["add()", "duplicate", "reordering"]), contrast: event && { event } }).fix;
+  expect(["repeat", "arrive", "restart", undefined].map(advise)).toEqual([
+    expect.stringContaining("survivesDuplicates"),
     expect.stringContaining("fifo"),
     undefined,
     undefined,

@@ -97,10 +97,10 @@ describe("a job that ran twice", () => {
   test.each([
     ["worker ended", killed],
     ["renewal stopped", toldToEnd],
-    ["Redis away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
+    ["server away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
     // The reply that the partition delayed arrived long before the lease expired, so the partition is not the cause.
     [
-      "Redis away",
+      "server away",
       `${lockOf7};; 105 0 fault partition client:1 300;; 110 0 fault redis-pause node:1 1050;; 450 1 does 7;; ${takeOver}`,
     ],
     ["lock too short", `${lockOf7};; 20 0 fault worker-kill worker:3;; ${takeOver};; 1300 1 does 7`],
@@ -424,7 +424,7 @@ describe("the result of testing a program with one fault after another", () => {
   test("does not blame a lost job on the worker restart with which Holdfast tests recovery", () => {
     const taken = "1 0 adds 7;; 2 1 BRPOP waiting 1 -> waiting 7;; 100 0 fault refuse node:1 4000";
     const { first } = judge(`${trials({ fault: "refuse" })};; ${taken};; ${served};; 7000 1 is stopping`);
-    expect(first.message).toMatch(/never done. The last command about job 7 came from worker 1/);
+    expect(first.message).toBe("Job 7 was accepted and never done.");
   });
 
   test("quotes the last Redis error, unless it is the BUSYGROUP error that stream consumers expect", () => {
