@@ -19,11 +19,16 @@ export const drawHistory = (
 function eventList(evidence: readonly Evidence[]): Markup {
   if (evidence.length === 0) return html``;
   const shorten = makeShortener(evidence);
+  const hasSeveralJobs = new Set(evidence.flatMap(({ job }) => job ?? [])).size > 1;
   const left = evidence.length - maxEvents;
   const items = evidence.slice(0, maxEvents).map((event, index) => {
     const { atNs, job, error, detail, note } = event;
     const sinceFirstMs = (atNs - evidence[0]!.atNs) / 1e6;
-    const facts = [job && `job ${job}`, typeof detail?.place === "string" && `at ${detail.place}`, error];
+    const facts = [
+      hasSeveralJobs && job && `job ${job}`,
+      typeof detail?.place === "string" && `at ${detail.place}`,
+      error,
+    ];
     const fact = escapeAndTruncate(facts.filter(Boolean).join(", "), 400);
     return html`<li data-ms="${sinceFirstMs}"><span class="n">${index + 1}</span><span class="t">${index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`}</span><span class="a">${nameActor(event)}</span><span class="w">${shorten(describeEvent(event))}${fact && html` <span class="fact">${fact}</span>`}${note !== undefined && html`<span class="note">← ${escapeAndTruncate(shorten(note), 400)}</span>`}</span></li>`;
   });
