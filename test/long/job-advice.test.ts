@@ -34,8 +34,9 @@ describe.each([
   // A repeated write is the cause itself, so that advice can have no decoy.
   if (name !== "atomic")
     test("is not printed for the decoy", async ({ expect }) => {
-      const { exitCode, text } = await run("decoy");
-      expect(exitCode, text).toBe(1);
-      expect(text).not.toContain(advice);
+      const { exitCode, result, text } = await run("decoy");
+      // The decoy for `closes` does not await its calls, which another rule sees.
+      const fix = name === "closes" ? expect.stringContaining("Await the call") : undefined;
+      expect([exitCode, result.findings[0].story.fix], text).toEqual([1, fix]);
     });
 });

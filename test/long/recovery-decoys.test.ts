@@ -1,9 +1,11 @@
-// A decoy already follows a piece of advice, and shows its symptom for another reason. The advice must not be printed.
+// A decoy already follows a piece of advice, and shows its symptom for another reason. Each row lists the specific fixes that it gets.
 import { test, vi } from "vitest";
-import { appFindingTexts } from "../../harness/jobs/result/finding-texts.ts";
 import { blamesProgram, fixture, runApp, sent } from "../support/run-app.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
+
+/** Every duplicate without a known cause gets this advice. */
+const GENERAL_FIX = "Make the job idempotent.";
 
 const decoys = fixture("recovery-decoys.mjs");
 const start = ["--start", `node ${decoys} add {id}`];
@@ -15,54 +17,39 @@ const queued = (faults: string, workers = 1) => [...start, ...sent, ...timed(fau
 const stepped = [...start, ...sent, "--workers", "1", "--only-faults", "worker-kill"];
 
 test.for([
-  ["overwritten-token", "ownership", /Renew the l/, queued("none", 2)],
-  [
-    "early-release",
-    "exactly once",
-    /Renew the l|did not renew/,
-    queued("worker-terminate(on=extend, grace=10s, target=worker:any)", 2),
-  ],
-  ["paused-holder", "exactly once", /Renew the l/, queued("worker-stop(on=extend, for=3s, target=worker:any)", 2)],
-  [
-    "late-acknowledgement",
-    "exactly once",
-    /Renew the l|stopped renewing/,
-    queued("worker-terminate(on=extend, grace=10s, target=worker:any)", 2),
-  ],
+  ["overwritten-token", "ownership", [], queued("none", 2)],
+  ["early-release", "exactly once", [], queued("worker-terminate(on=extend, grace=10s, target=worker:any)", 2)],
+  ["paused-holder", "exactly once", [], queued("worker-stop(on=extend, for=3s, target=worker:any)", 2)],
+  ["late-acknowledgement", "exactly once", [], queued("worker-terminate(on=extend, grace=10s, target=worker:any)", 2)],
   [
     "shared-token",
     "ownership",
-    /Compare and delete|without an atomic check/,
+    [],
     [...queued("worker-stop(on=extend, for=1700ms, target=worker:any)", 2), ...mayRepeat],
   ],
-  [
-    "forgotten-id",
-    "exactly once",
-    /such as jobId/,
-    ["--request", "POST /invoices/invoice-{id}", ...sent, ...timed("none")],
-  ],
+  ["forgotten-id", "exactly once", [], ["--request", "POST /invoices/invoice-{id}", ...sent, ...timed("none")]],
   [
     "changing-status",
     "exactly once",
-    /business data/,
+    ["Send the same key"],
     [...start, ...charged, ...timed('worker-kill(on=command(SET, "status:*"))')],
   ],
-  ["customer-key", "exactly once", /business data|misspelt/, [...start, ...charged, ...timed("none")]],
-  ["cleared-ttl", "recovery", /TTL in one command/, [...queued("worker-kill(on=command(SET XX))"), ...mayRepeat]],
-  ["lost-permit", "recovery", /TTL in one command|without a TTL/, [...queued("worker-kill(on=effect)"), ...mayRepeat]],
-  ["skipped-redelivery", "exactly once", /Keep a job in its queue/, queued("worker-kill(on=command(SADD))")],
-  ["shorter-retry", "exactly once", /Make the changes in one transaction/, stepped],
+  ["customer-key", "exactly once", ["Send a different key"], [...start, ...charged, ...timed("none")]],
+  ["cleared-ttl", "recovery", [], [...queued("worker-kill(on=command(SET XX))"), ...mayRepeat]],
+  ["lost-permit", "recovery", [], [...queued("worker-kill(on=effect)"), ...mayRepeat]],
+  ["skipped-redelivery", "exactly once", [], queued("worker-kill(on=command(SADD))")],
+  ["shorter-retry", "exactly once", [], stepped],
   [
     "repeated-transaction",
     "check",
-    /Make the changes in one transaction/,
+    [],
     [...start, "--check", `node ${decoys} check-debits`, ...timed("worker-kill(on=command(INCR))")],
   ],
-  ["reconnects-and-stops", "recovery", /Reconnect after|stayed connected/, queued("managed-failover(at=500ms)")],
+  ["reconnects-and-stops", "recovery", [], queued("managed-failover(at=500ms)")],
   [
     "follows-and-stops",
     "recovery",
-    /Listen to the sentinels|stayed connected/,
+    [],
     [
       ...start,
       ...sent,
@@ -77,14 +64,14 @@ test.for([
       ...blamesProgram,
     ],
   ],
-  ["reloads-and-stops", "recovery", /After NOSCRIPT|did not reload/, queued("redis-script-flush(at=500ms)")],
-  ["miscounted-keys", "same slot", /common hash tag/, [...queued("none"), "--topology", "cluster"]],
-] as const)(
-  "the decoy %s violates '%s' without the advice %s",
-  async ([name, property, advice, options], { expect }) => {
-    const { result, states, classes = [], why } = await runApp(options, ["node", decoys, name]);
-    expect(states[property], why).toBe("violated");
-    const texts = classes.map((kind) => appFindingTexts[kind]);
-    expect(JSON.stringify([result?.findings, result?.help, texts])).not.toMatch(advice);
-  },
-);
+  ["reloads-and-stops", "recovery", [], queued("redis-script-flush(at=500ms)")],
+  ["miscounted-keys", "same slot", [], [...queued("none"), "--topology", "cluster"]],
+] as const)("the decoy %s violates '%s', with the fixes %j", async ([name, property, fixes, options], { expect }) => {
+  const { result, states, why } = await runApp(options, ["node", decoys, name]);
+  expect(states[property], why).toBe("violated");
+  const given = result.findings
+    .filter((finding) => finding.property === property)
+    .flatMap(({ fix, story }) => story?.fix ?? fix ?? [])
+    .filter((fix) => !fix.startsWith(GENERAL_FIX));
+  expect([...new Set(given)]).toEqual(fixes.map((fix) => expect.stringContaining(fix)));
+});
