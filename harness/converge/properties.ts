@@ -44,6 +44,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
       "NOT-COMMUTATIVE",
       "NOT-ASSOCIATIVE",
       "NOT-IDEMPOTENT",
+      "STALE-STATE",
     ],
   },
   {

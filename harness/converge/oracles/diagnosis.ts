@@ -184,6 +184,12 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
   const { needs = [], oracle, steps, shrinkingCutShort } = failure;
   const absence = steps.find(({ kind }) => kind === "absence");
   const backlog = steps.find(({ kind }) => kind === "backlog");
+  if (oracle === "STALE-STATE") {
+    return {
+      cause: "A state arrives late or twice, and its merge undoes newer data until a later sync.",
+      fix: 'Keep the stamp of everything that you merge, even of a deletion of an unknown row, and ignore older stamps. If states arrive once and in order, declare `network: { order: "fifo", survivesDuplicates: false }`.',
+    };
+  }
   if (backlog) {
     return {
       cause: `The failure appears after a large backlog (${backlog.text}).`,

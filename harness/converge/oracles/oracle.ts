@@ -18,6 +18,7 @@ export type AppOracleName =
   | "SYNC-CHANGED"
   | "LOST-DURING-SYNC"
   | "LATER-WRITE-LOST"
+  | "STALE-STATE"
   | "VIEW-CHECK"
   | "CALM-RUN"
   | "CONCURRENT-LOSS"

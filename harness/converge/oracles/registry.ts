@@ -128,6 +128,12 @@ const APP_ORACLES: readonly Oracle[] = [
       "With defineReplicas: a replica had seen all earlier actions, but its write has no effect, its insert lands in the wrong place, or the value that it overwrote returns",
   },
   {
+    name: "STALE-STATE",
+    title: "an outdated state changes the view",
+    tier: "end",
+    summary: "With defineReplicas: merging a state changes the view, although that sender's newer state was merged",
+  },
+  {
     name: "CALM-RUN",
     title: "the result differs from the sequential baseline",
     tier: "end",
@@ -168,3 +174,5 @@ export const ORACLES: readonly Oracle[] = [
 
 /** The `Failure.about` label for a write that one sync reverted and a later sync restored. */
 export const TEMPORARY_REVERT = "a temporary revert";
+
+export const STALE_STATE = "STALE-STATE";

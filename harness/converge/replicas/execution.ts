@@ -21,6 +21,7 @@ import { ActionHistory, type ActionRecord, hasChangedLocalView } from "./history
 import { moveWallClocks } from "./latency.ts";
 import { ArgumentPicker, NOTHING_TO_PICK_ERROR } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
+import { StaleStateCheck } from "./stale-state.ts";
 import type { StepLog } from "./step-log.ts";
 import type { ActionStep, CallDuringDelivery, ConcurrentCall } from "./steps.ts";
 import { andThen } from "./transfers.ts";
@@ -47,6 +48,7 @@ export class ScheduleExecution {
   readonly world: World;
   readonly devices: DeviceCluster;
   readonly singleWriter: SingleWriterCheck;
+  readonly staleStates = new StaleStateCheck(this);
   readonly history = new ActionHistory();
   /** The names of the actions and faults that have occurred so far in this schedule. */
   readonly used = new Set<string>();
@@ -268,8 +270,9 @@ export class ScheduleExecution {
   deliver(message: number): Promise<true> {
     const device = this.devices.receiverOf(message);
     this.noteOpenCall(device);
+    const judgeMerge = this.staleStates.beginArrival(message, device);
     device.start(this.devices.prepareArrival(message));
-    return this.settle();
+    return judgeMerge ? this.settle().then(judgeMerge) : this.settle();
   }
 
   /** Reads a replica's state in order to send it. Exporting a Yjs, Automerge or Loro document changes nothing, so `view()` need not be called again afterwards. */

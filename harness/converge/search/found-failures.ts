@@ -1,5 +1,6 @@
 import { type ConvergeFailure, failureCauseKey } from "../../results/converge-schema.ts";
 import { addCountsByName } from "../../statistics/sums.ts";
+import { STALE_STATE } from "../oracles/registry.ts";
 import type { BrokenThread } from "../world/heartbeat.ts";
 
 export const FAILURES_PER_CAUSE = 5;
@@ -49,6 +50,13 @@ export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
     counts: Object.fromEntries(Object.entries(addCountsByName(parts.map(({ counts }) => counts))).sort()),
     best: bestOfEachCause(parts.flatMap(({ best }) => best)).map(({ failure }) => failure),
   };
+}
+
+/** Most broken merges also mishandle a stale state. That is reported only by itself, so that one mistake is one defect. */
+export function withoutLesserFailures(found: FailureCounts): FailureCounts {
+  const { [STALE_STATE]: _, ...counts } = found.counts;
+  const best = found.best.filter(({ oracle }) => oracle !== STALE_STATE);
+  return best.length > 0 ? { counts, best } : found;
 }
 
 /** Sorts failing schedules by length, shortest first, because short ones are faster to shrink. */

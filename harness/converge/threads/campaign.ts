@@ -14,6 +14,7 @@ import {
   crashOf,
   type FoundFailure,
   MAX_THREAD_CRASHES,
+  withoutLesserFailures,
 } from "../search/found-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
@@ -132,17 +133,18 @@ export class Campaign {
     const untested = facts.testsBacklog ? await this.testBacklog(pool.threads[0]!) : undefined;
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
     if (facts.actions && this.failed > 0) this.noteProgress("shrink");
+    const found = withoutLesserFailures(this.found);
     const report: CampaignReport = {
       facts: untested ? { ...facts, leftOut: [...(facts.leftOut ?? []), `a large backlog (${untested})`] } : facts,
       coverage: this.coverage,
-      counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
+      counts: addCountsByName([found.counts, countFailures(broken).counts]),
       broken: broken.length,
       elapsedMs,
       speeds: this.speeds,
       wasStarved,
       readsClock: this.readsClock,
       interrupted: signal?.aborted ?? false,
-      failures: await reportFailures(pool, [...this.found.best, ...broken], {
+      failures: await reportFailures(pool, [...found.best, ...broken], {
         signal,
         hasKnownFindings: this.options.hasKnownFindings,
         untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),

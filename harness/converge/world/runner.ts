@@ -132,7 +132,10 @@ export class Runner {
     this.lastExecution = scene;
     if (scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
     if (scene.isIdle && !world.failure) await checkEditDuringSync(scene);
-    if (scene.isIdle && !scene.deadline?.wasMissed) scene.singleWriter.failIfTemporarilyReverted();
+    if (scene.isIdle && !scene.deadline?.wasMissed) {
+      scene.singleWriter.failIfTemporarilyReverted();
+      scene.staleStates.failIfViewChanged();
+    }
     if (world.failure) {
       world.failure.performedSteps = scene.trail.length;
       world.failure.lacks = listUnusedActionsAndFaults(scene);

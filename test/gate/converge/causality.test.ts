@@ -65,3 +65,10 @@ test.each([
   expect(causes.map(({ oracle }) => oracle)).toEqual(oracles);
   expect(limits).toEqual([]);
 });
+
+test("a deleted row that a stale state brings back fails, even though a later sync repairs it", async () => {
+  const plan = { schedules: 300, regions: 3 };
+  const { causes } = await search("apps/deletions", { skipsUnknown: true }, plan);
+  expect(causes).toMatchObject([{ oracle: "STALE-STATE" }]);
+  expect(await search("apps/deletions", {}, plan)).toMatchObject({ causes: [], status: "passed" });
+});
