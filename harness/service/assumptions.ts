@@ -24,6 +24,9 @@ export const assumeSharedKey = (call: string): Assumption =>
 /** A call of the job's error path may be an alert, or may undo the job's work, as a refund does. */
 export const assumeHarmless = (call: string): Assumption => assume(`harmless=${call}`, `its extra ${call} is harmless`);
 
+export const assumeHarmlessWrite = (table: string, fields: readonly string[] = []): Assumption =>
+  assume(`harmless=write to ${table}`, `its extra write to ${new Intl.ListFormat("en-GB").format(fields)} is harmless`);
+
 export const assumeFallback = (call: string): Assumption =>
   assume(`fallback=${call}`, `${call} replaces the refused call`);
 

@@ -46,6 +46,7 @@ test("a follow-up job with a short delay counts as its origin's work", async () 
 
 test.each([
   ["oneKey", "redeliver"],
+  ["defers", "redeliver"],
   ["digest", "second-job"],
 ])("the correct worker %s passes %s", async (handler, fault) => {
   const { exitCode, text } = await run(handler, fault);

@@ -30,7 +30,9 @@ test.each([
   ["silent", "provider-slow", "never ends", "Give the call a timeout"],
   ["abandons", "provider-slow", "repeated", "Cancel the call"],
   ["declines", "provider-reply-lost", "half-done after 409", "Treat 409"],
-  ["batch", "provider-error", "lost", "`Failed` list"],
+  ["batch", "provider-error", "half-done", "`Failed` list"],
+  ["wholeBatch", "provider-error", "repeated", "resend only its entries"],
+  ["books", "provider-error", "repeated", "Redis bookings"],
   ["list", "worker-kill", "repeated", "marker after each"],
 ])("the worker %s fails under %s, and its fix passes", async (handler, fault, outcome, fix) => {
   const broken = await runOrders(handler, fault, false);
@@ -99,6 +101,18 @@ test.each([["redis"], ["postgres", "--postgres", "schema.sql"]])("once() in %s p
   expect(exitCode, stdout).toBe(0);
 });
 
+test.each(["pg-boss", "bullmq-postgres"].flatMap((queue) => ["redis", "postgres"].map((store) => [queue, store])))(
+  "once() passes on %s, with its marker in %s",
+  async (queue, store) => {
+    const command = `node once-queues.mjs ${queue} ${store}`;
+    const { exitCode, text } = await runWorkerTest(
+      ["--postgres", `${command} set-up`, "--start", `${command} {id}`],
+      command,
+    );
+    expect(exitCode, text).toBe(0);
+  },
+);
+
 test("a title shows where two long calls differ", async () => {
   const { text } = await runOrders("draft", "second-job", false, "--data", `{"a":"${"x ".repeat(40)}","id":"{id}"}`);
   expect(text).toMatch(/id: "2"} instead of \{….*id: "1"}/);
@@ -124,6 +138,7 @@ test("one key for two calls of a job fails without any fault", async () => {
 test.each([
   ["sameFee", "second-job", "shared-key=POST api.resend.com/emails"],
   ["refunds", "provider-error", "harmless=POST api.stripe.com/*/refunds"],
+  ["notesError", "provider-error", "harmless=write to Redis errors"],
   ["fallsBack", "provider-error", "fallback=POST api.postmarkapp.com/email"],
 ])("%s is UNKNOWN under %s until its author declares %s", async (handler, fault, declaration) => {
   const { exitCode, text } = await runOrders(handler, fault, true);

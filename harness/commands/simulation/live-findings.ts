@@ -27,9 +27,11 @@ export class LiveFindings {
         commands.find(({ fault }) => fault) ??
         commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name)));
       const { place } = violation.property === IDEMPOTENT ? violation : (likely ?? {});
-      this.io.progress.announce(
-        escapeAndTruncate(`Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`, 1_000),
-      );
+      const lines = [
+        `Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`,
+        ...(violation.fix ? [`Fix: ${violation.fix}`] : []),
+      ];
+      this.io.progress.announce(lines.map((line) => escapeAndTruncate(line, 1_000)).join("\n"));
     }
   }
 

@@ -12,7 +12,7 @@ const FALL_BACK_AFTER_REFUSAL =
   "Fall back only after a reply that proves a refusal. Without a reply, retry the same call with the same key.";
 const RETRY_CONFLICT =
   "Treat 409 like a 5xx status: the first call may still succeed, so throw an error that the queue retries.";
-const CHECK_FAILED_ENTRIES = "Check the reply's `Failed` list, and throw or resend its entries.";
+const CHECK_FAILED_ENTRIES = "Check the reply's `Failed` list, and resend only its entries.";
 const RETRY_RATE_LIMIT = "Treat 429 like a 5xx status: throw an error that the queue retries.";
 
 /** The names of the calls that a step lost or repeated. An effect whose name varies between runs has none. */
@@ -40,7 +40,7 @@ export function adviseOnCalls(step: FailedStep): string | undefined {
   if (step.keyWindowMs)
     return `Make the queue return a dead worker's job within ${formatDurationMs(step.keyWindowMs)}.`;
   if (refusal === 409 && step.ending?.state !== "failed") return RETRY_CONFLICT;
-  if (refusal === 200 && outcome !== "repeated") return CHECK_FAILED_ENTRIES;
+  if (refusal === 200) return CHECK_FAILED_ENTRIES;
   // A rate limit is injected only after the job has survived a 503.
   if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")
     return RETRY_RATE_LIMIT;

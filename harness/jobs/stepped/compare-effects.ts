@@ -5,6 +5,7 @@ import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatMasked, subtractMultiset } from "../../races/judge/compare.ts";
 import { collectValuesByField, findVolatileFields } from "../../races/judge/noise.ts";
 import type { Outcome, Tables } from "../../service/data/outcome.ts";
+import { splitBatch } from "../../service/providers/batches.ts";
 import { formatRoute, readContent } from "../../service/providers/calls.ts";
 import { haveSameParameters, remembersKey } from "../../service/providers/idempotency-keys.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
@@ -18,6 +19,8 @@ export interface Difference {
   isOutlier?: boolean;
   /** The effect that is repeated, or that has other content. */
   effect?: JobEffect;
+  /** The table or key pattern of a write. */
+  table?: string;
 }
 
 export interface Mismatch {
@@ -27,14 +30,14 @@ export interface Mismatch {
   changed: Difference[];
   /** The calls that repeat an idempotency key with other content, so that the provider rejects or drops them. */
   reused: Difference[];
-  /** The calls of the job's error path, such as an alert. They go to one of its usual endpoints, but their content is new. */
+  /** What only the job's error path does: a call with new content to a usual endpoint, such as an alert, or a write. */
   additional: Difference[];
 }
 
 const MAX_VALUE_LENGTH = 60;
 
 function toTables(effects: readonly JobEffect[]): Tables {
-  const calls = effects.flatMap(({ call }) => call ?? []);
+  const calls = effects.flatMap(splitBatch).flatMap(({ call }) => call ?? []);
   return Object.fromEntries(
     [...groupBy(calls, formatRoute)].map(([route, same]) => [route, { source: "calls", rows: same.map(readContent) }]),
   );
@@ -43,7 +46,7 @@ function toTables(effects: readonly JobEffect[]): Tables {
 /** Keeps the effects that a provider carries out, and pairs each one that it ignores with the first that had its key. */
 function deduplicate(effects: readonly JobEffect[]): { applied: JobEffect[]; ignored: [JobEffect, JobEffect][] } {
   const [applied, ignored]: [JobEffect[], [JobEffect, JobEffect][]] = [[], []];
-  for (const effect of effects) {
+  for (const effect of effects.flatMap(splitBatch)) {
     const first = applied.find(
       (one) => one.key !== undefined && one.key === effect.key && remembersKey(one, effect.atMs),
     );
@@ -130,10 +133,13 @@ export class EffectComparer {
     expected: readonly JobEffect[],
   ): boolean {
     // Content is needed only to tell apart the calls that share a name.
-    const isAlone = (effect: JobEffect) => expected.filter(({ identity }) => identity === effect.identity).length < 2;
+    const isAlone = (effect: JobEffect) =>
+      expected.flatMap(splitBatch).filter(({ identity }) => identity === effect.identity).length < 2;
     const list = (effects: readonly (JobEffect | undefined)[]) =>
       effects.flatMap((one) => (one?.call ? { text: isAlone(one) ? this.name(one) : this.describe(one) } : []));
-    return subtractMultiset(list(repeated.map(({ effect }) => effect)), list(inFlight)).length === 0;
+    return (
+      subtractMultiset(list(repeated.map(({ effect }) => effect)), list(inFlight.flatMap(splitBatch))).length === 0
+    );
   }
 
   private name({ identity }: JobEffect): string {

@@ -1,10 +1,12 @@
 // Tests one crash point: lets new workers recover, asks the control runs about any difference, and names the outcome.
 
+import { groupBy } from "../../core/collections.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { assumeKeys, hasKeys } from "../../service/assumptions.ts";
+import { assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
+import type { Assumption } from "../../verdict/property.ts";
 import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
 import { isCompleted, readEnding } from "./job-state.ts";
@@ -20,6 +22,8 @@ const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, r
   "at-least-once": ["repeated"],
   "at-most-once": ["lost", "half-done"],
 };
+
+const MAX_NAMED_FIELDS = 3;
 
 type SelectCalls = (earlier: readonly JobEffect[]) => readonly JobEffect[];
 
@@ -118,10 +122,10 @@ export class CrashPointTester {
         return { ...step, outcome: "unknown", isLoggedLate: true };
       const { repeated, additional } = this.judge.compare(crash, recovery);
       const excuse = this.findExcuse(step, repeated);
-      const extraCalls = additional.map(({ effect }) => effect!.identity);
+      const extraCalls = additional.flatMap(({ effect }) => effect?.identity ?? []);
       const judged = {
         ...step,
-        ...this.findAssumptions(crash, recovery),
+        ...this.findAssumptions(crash, recovery, additional),
         ...(extraCalls.length > 0 && { extraCalls }),
       };
       if (excuse || step.outcome === "safe") return { ...judged, excuse };
@@ -158,11 +162,16 @@ export class CrashPointTester {
   }
 
   /** Lists what the run assumed, if the job depended on it. */
-  private findAssumptions(crash: CrashState, recovery: Recovery): Pick<CrashStep, "assumptions"> {
+  private findAssumptions(
+    crash: CrashState,
+    recovery: Recovery,
+    additional: readonly Difference[],
+  ): Pick<CrashStep, "assumptions"> {
     const wasRetried =
       readEnding(this.job.recording, recovery.snapshots)?.state === "retried" || crash.hasFailedAttempt;
     const assumptions = [
       ...listAssumedHosts(listAllEffects(crash, recovery)).map(assumeKeys),
+      ...listExtraWrites(additional),
       ...(wasRetried ? listAssumedRetries(this.plan, "stepped") : []),
     ];
     return assumptions.length > 0 ? { assumptions } : {};
@@ -227,6 +236,14 @@ export const toStory = (entries: readonly TimelineEntry[]): TimelineEntry[] => [
     atMs: entry.atMs - entries[0]!.atMs,
   })),
 ];
+
+/** One assumption for each table or key pattern that the job's error path wrote. */
+function listExtraWrites(additional: readonly Difference[]): Assumption[] {
+  const writes = additional.flatMap(({ table, data }) => (table && data ? { table, field: data.field } : []));
+  return [...groupBy(writes, ({ table }) => table)].map(([table, own]) =>
+    assumeHarmlessWrite(table, own.length > MAX_NAMED_FIELDS ? [table] : own.map(({ field }) => field)),
+  );
+}
 
 const describeDifferences = (all: readonly Difference[]): Pick<CrashStep, "affected" | "differences"> => ({
   affected: [...new Set(all.map(({ subject }) => subject))],

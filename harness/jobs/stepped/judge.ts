@@ -20,7 +20,7 @@ import {
   subtract,
 } from "./fields.ts";
 import { classifyOutlier, type FieldSample } from "./noise-size.ts";
-import type { CrashState, JobRecording } from "./record.ts";
+import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
 
 /** What new workers did after a crash. */
@@ -68,7 +68,8 @@ export class RecoveryChecker {
   readonly effects: EffectComparer;
   private readonly recording: JobRecording;
   private readonly ignored: readonly string[] | "all data";
-  private hasFailedCall = false;
+  /** Set for a run in which a provider failed a call. It tells what a field is if it has more than one delivery writes. */
+  private classifySurplus: ((name: string, field: Field) => "repeated" | "additional" | undefined) | undefined;
   private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
   /** The fields whose values vary between control runs, such as ids. How often they were written is still compared, as is the size of a number or time. */
   private readonly volatile = new Set<string>();
@@ -100,12 +101,18 @@ export class RecoveryChecker {
   }
 
   /**
-   * Returns a checker for a run in which a provider failed a call. The job may record that failure, as in a count of attempts or a log.
-   * Its data must therefore contain what one delivery writes, and may contain more.
+   * Returns a checker for a run in which a provider failed a call. A write that the job made before that call must not be repeated. Any
+   * other surplus comes from its error path, and may be a log of the failure or a refund. Only its author knows.
+   * @param beforeCall the data when the call was sent
    */
-  forFailedCall(): RecoveryChecker {
+  forFailedCall(beforeCall?: Snapshot): RecoveryChecker {
     const checker = new RecoveryChecker(this.recording, this.ignored, this.effects);
-    checker.hasFailedCall = true;
+    const queues = findDequeue(this.recording)?.changed ?? [];
+    checker.classifySurplus = (name, { place }) => {
+      if (this.noise.has(name) || queues.includes(place)) return undefined;
+      const isEarly = beforeCall && this.isWritten(name, beforeCall) && this.isWritten(name, this.recording.finished);
+      return isEarly ? "repeated" : "additional";
+    };
     for (const rerun of this.reruns.slice(0, 1)) checker.learnFromRerun(rerun);
     return checker;
   }
@@ -174,16 +181,18 @@ export class RecoveryChecker {
   /** Finds what the job omitted or repeated. */
   compare(crash: Crash, aftermath: Aftermath): Mismatch {
     const { finished } = this.recording;
-    const mismatch = this.effects.compare(listAllEffects(crash, aftermath), finished.effects, this.hasFailedCall);
+    const { classifySurplus } = this;
+    const hasFailedCall = classifySurplus !== undefined;
+    const mismatch = this.effects.compare(listAllEffects(crash, aftermath), finished.effects, hasFailedCall);
     const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
     const last = newestFirst[0]!;
     for (const [name, field] of diffFields(finished, last)) {
-      if (this.explainIgnored(name, field) || (this.hasFailedCall && !this.isWritten(name, finished))) continue;
+      if (this.explainIgnored(name, field)) continue;
       const history = this.isExpiring(field, last) ? this.selectBeforeExpiry(name, field, newestFirst) : newestFirst;
       const [end] = history;
       if (!end) continue;
       if (this.isSame(name, end, finished)) {
-        const kind = this.hasFailedCall ? undefined : this.compareSize(name, history);
+        const kind = hasFailedCall ? undefined : this.compareSize(name, history);
         if (kind) mismatch[kind].push(this.describeOutlier(name, field, end));
         continue;
       }
@@ -195,8 +204,9 @@ export class RecoveryChecker {
       const isRepeat = !isAged(judged) && this.isRepeat(name, field, judged, crash.snapshot, aftermath);
       // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
       if (!isRepeat && isAged(end) && this.readChange(name, end).size > 0) continue;
-      if (isRepeat && this.hasFailedCall) continue;
-      mismatch[isRepeat ? "repeated" : "missing"].push(this.describe(name, field, judged));
+      const isSurplus = hasFailedCall && (isRepeat || !this.isWritten(name, finished));
+      const kind = isSurplus ? classifySurplus(name, field) : isRepeat ? "repeated" : "missing";
+      if (kind) mismatch[kind].push(this.describe(name, field, judged));
     }
     return mismatch;
   }
@@ -274,7 +284,7 @@ export class RecoveryChecker {
       table === place && rows !== expectedRows && Math.min(rows, expectedRows) >= 0
         ? `${table}: ${rows} new ${rows === 1 ? "row" : "rows"}, expected ${expectedRows}`
         : describeValues(name, this.readChange(name, now), this.readChange(name, finished));
-    return { subject: `the write to ${table}`, data: { field: name, text } };
+    return { subject: `the write to ${table}`, table, data: { field: name, text } };
   }
 
   private explainIgnored(name: string, { table, place }: Field): string | undefined {

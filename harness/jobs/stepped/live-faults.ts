@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { keyPattern } from "../../redis/commands.ts";
 import { type CrashStep, isCrashFailure, isMailCall } from "../../results/app-schema.ts";
-import { THROWS_AFTER_RETRIES } from "../../service/assumptions.ts";
+import { assumeHarmlessWrite, listUndeclared, THROWS_AFTER_RETRIES } from "../../service/assumptions.ts";
 import { measureSlowdown } from "../../service/clock.ts";
 import { refuseEntries } from "../../service/providers/default-stub.ts";
 import { haveSameParameters } from "../../service/providers/idempotency-keys.ts";
@@ -55,6 +55,12 @@ const STATUSES = { error: 503, "rate limit": 429, "failed entries": 200, "key in
 const NEEDS_NEW_WORKERS: Obstacle = { obstacle: "its workers had done the job before" };
 
 const isPass = (outcome: CrashStep[] | Obstacle): boolean => Array.isArray(outcome) && !outcome.some(isCrashFailure);
+
+const hasUndeclaredWrite = ({ testbed }: TimedJob, steps: readonly CrashStep[]): boolean =>
+  listUndeclared(
+    testbed.deployment.options.plan,
+    steps.flatMap(({ assumptions = [] }) => assumptions),
+  ).some(({ name }) => name.startsWith(assumeHarmlessWrite("").name));
 
 /** Lets the workers run until the fault has hit. A reused worker may complete the job without reaching it. */
 async function runUntilFault({ job, isReused }: Staging, hasHit: () => boolean): Promise<void> {
@@ -173,7 +179,8 @@ export async function failEachCall(
         provider = new FaultyProvider(prepared.job, run);
         return failCall(staging, prepared.judge, provider, show);
       },
-      { isConclusive: isPass },
+      // A rare timer of a worker that has been running for long may be what wrote the extra data.
+      { isConclusive: (outcome) => isPass(outcome) && !hasUndeclaredWrite(prepared.job, outcome as CrashStep[]) },
     );
     if (provider!.wasRetriedInAttempt && run.fault === "lost reply" && !run.lasts && !run.isStillRunning)
       runs.push({ ...run, lasts: true });
@@ -234,7 +241,7 @@ class FaultyProvider {
   private isHealed = false;
   /** How much of the outage has passed in backoffs that were skipped, and when the last of them would have ended. */
   private skipped = { ms: 0, untilMs: 0 };
-  private start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
+  start: { atMs: number; snapshot: Promise<Snapshot> } | undefined;
 
   constructor(job: TimedJob, planned: CallFault) {
     this.job = job;
@@ -318,7 +325,9 @@ async function failCall(
     unusualCalls: [...testbed.unusualCalls],
   };
   const timeline = testbed.timeline.read("worker-1");
-  const tester = new CrashPointTester(job, judge.forFailedCall(), () => (fault === "lost reply" ? [hit] : []));
+  const tester = new CrashPointTester(job, judge.forFailedCall(await provider.start?.snapshot), () =>
+    fault === "lost reply" ? [hit] : [],
+  );
   const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
   if ("obstacle" in steps) return steps;
   const refusal = fault === "lost reply" ? provider.wasInUse && 409 : isMailCall(hit.identity) ? 451 : STATUSES[fault];

@@ -15,6 +15,7 @@ import type { Deployment } from "../../service/host/deployment.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, isReadFromData } from "../../service/plan.ts";
+import { splitBatch } from "../../service/providers/batches.ts";
 import { isMail } from "../../service/providers/calls.ts";
 import { rejectKnownKey, remembersKey } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
@@ -54,7 +55,7 @@ export const isSameRoute = (one: string, other: string): boolean =>
 const REFUSAL_STATUSES = {
   error: "503",
   "rate limit": "429",
-  "failed entries": "200, with its entries under Failed",
+  "failed entries": "200, with its last entry under Failed",
   "key in use": "409, because the first call is still running",
 };
 
@@ -113,18 +114,20 @@ export class CrashTestbed {
     }
     const entry = traffic.addTimelineEntry(PROVIDER, "output", identity);
     const fault = await this.onCall?.(effect);
+    const atMs = this.nowMs();
+    const seen = { ...effect, atMs, text: identity, key: providerKey?.id };
     if (fault && fault !== "lost reply") {
       Object.assign(entry, { reply: isMail(call) ? "451" : REFUSAL_STATUSES[fault], fault: "the provider refuses" });
+      if (fault === "failed entries")
+        for (const accepted of splitBatch(seen).slice(0, -1)) effects.add(accepted, PROVIDER, traffic);
       return fault;
     }
     const known = [...this.earlierCalls, ...this.keptEffects, ...(await effects.list())];
-    const atMs = this.nowMs();
     const first = providerKey && known.find((one) => one.key === providerKey.id && remembersKey(one, atMs))?.call;
     const rejection = first && !isMail(call) ? rejectKnownKey(providerKey, call, first) : undefined;
     entry.reply = rejection ? `${rejection.status}, because its key is known` : "accepted";
     entry.fault = fault && "the reply is lost";
-    const seen = { ...effect, atMs, text: identity, key: providerKey?.id, wasRejected: rejection !== undefined };
-    effects.add(seen, PROVIDER, traffic);
+    effects.add({ ...seen, wasRejected: rejection !== undefined }, PROVIDER, traffic);
     return fault ?? rejection;
   }
 

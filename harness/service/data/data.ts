@@ -141,6 +141,7 @@ export class Databases {
     return {
       tables: Object.assign({}, ...catalogs.map(({ tables }) => tables)),
       opaque: catalogs.flatMap(({ opaque }) => opaque),
+      opaqueOfQueues: catalogs.flatMap(({ opaqueOfQueues = [] }) => opaqueOfQueues),
     };
   }
 

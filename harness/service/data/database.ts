@@ -2,6 +2,7 @@
 import type pg from "pg";
 import { registerDataSecrets } from "../../core/seen-secrets.ts";
 import { IN_USER_SCHEMA, readChanges } from "../../postgres/journal.ts";
+import { hasRole } from "../queues/queues.ts";
 import { parseJsonLossless } from "./exact-json.ts";
 import type { Catalog, Row, Table, Tables } from "./outcome.ts";
 
@@ -26,12 +27,12 @@ const LIST_TABLES_SQL = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
 const GENERATED_COLUMN_DEFAULT_PATTERN = String.raw`(nextval|random|uuid\w*)\(`;
 
-const LIST_VIEWS_AND_FUNCTIONS = `SELECT ARRAY(
-  SELECT relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
+const LIST_VIEWS_AND_FUNCTIONS = `SELECT name, json_agg(nspname) AS schemas FROM (
+  SELECT relname::text AS name, nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
     AND (relhasrules OR relrowsecurity OR relispartition
       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgname !~ '^holdfast'))
-  UNION SELECT proname::text FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE ${IN_USER_SCHEMA} AND provolatile <> 'i'
-  ORDER BY 1) AS names`;
+  UNION SELECT proname::text, nspname FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE ${IN_USER_SCHEMA} AND provolatile <> 'i'
+  ) named GROUP BY 1 ORDER BY 1`;
 
 const ADVANCE_SEQUENCES = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind = 'S' AND ${IN_USER_SCHEMA}`;
@@ -63,8 +64,13 @@ export async function readCatalog(client: Client): Promise<Catalog> {
     unquoteIdentifier(table.name),
     { ...pickTableMetadata(table), columns: table.columns, uniqueKeys: table.uniqueKeys },
   ]);
-  const { rows } = await client.query<{ names: string[] }>(LIST_VIEWS_AND_FUNCTIONS);
-  return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };
+  const { rows } = await client.query<{ name: string; schemas: string[] }>(LIST_VIEWS_AND_FUNCTIONS);
+  const ofQueues = rows.filter(({ schemas }) => schemas.every((schema) => hasRole("owns", `${schema}.`)));
+  return {
+    tables: Object.fromEntries(tables),
+    opaque: rows.map(({ name }) => name),
+    opaqueOfQueues: ofQueues.map(({ name }) => name),
+  };
 }
 
 export async function readWholeTables(client: Client, listed: readonly TableSchema[]): Promise<Tables> {

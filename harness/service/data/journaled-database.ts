@@ -217,8 +217,8 @@ export class JournaledDatabase {
   }
 
   async readCatalog(): Promise<Catalog> {
-    const { tables, opaque } = await readCatalog(this.connection);
-    return { tables: this.addPrefix(tables), opaque };
+    const catalog = await readCatalog(this.connection);
+    return { ...catalog, tables: this.addPrefix(catalog.tables) };
   }
 
   private addPrefix<Linked extends Pick<Table, "links">>(tables: Record<string, Linked>): Record<string, Linked> {

@@ -106,10 +106,11 @@ export interface JobRowColumns {
 /**
  * What the second worker did with a redelivered job.
  * - `ended`: it ran or skipped the job. `waited`: it waited for the first worker's lock.
+ * - `follow-up paused`: it ended, and the paused command was a follow-up job's. Its queue would return that job after a kill.
  * - `locked`: it could not get the job, because the first worker's transaction locks the job's row.
  * - `needless`: nothing was redelivered, because the schedule tests lease expiry and the job has no lease.
  */
-export type RedeliveryResult = "ended" | "waited" | "locked" | "not taken" | "needless";
+export type RedeliveryResult = "ended" | "follow-up paused" | "waited" | "locked" | "not taken" | "needless";
 
 /** The data at the start and in the middle of a run without requests. A change that occurs in both halves of that run is periodic background activity. */
 export interface IdleServiceSnapshots {
@@ -125,6 +126,8 @@ export interface Catalog {
   tables: Record<string, Pick<Table, "generated" | "key" | "links"> & { columns: string[]; uniqueKeys?: string[][] }>;
   /** Views, functions, and tables with triggers or policies. A statement that names one may touch any table. */
   opaque: string[];
+  /** Those of them that belong to a queue library, and touch only its tables. */
+  opaqueOfQueues?: string[];
 }
 
 export const NO_CATALOG: Catalog = { tables: {}, opaque: [] };

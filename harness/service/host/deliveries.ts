@@ -5,6 +5,7 @@ import { measureSlowdown } from "../clock.ts";
 import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
+import { readKnownJobs } from "../queues/known-jobs.ts";
 import { QueuedJob, takeSnapshot } from "../queues/queued-job.ts";
 import { queueWith } from "../queues/queues.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
@@ -178,8 +179,12 @@ export class JobDeliveryController implements JobDelivery {
 
   /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
   async freeWorkers(): Promise<void> {
-    await this.parts.processes.waitUntilIdle();
-    this.parts.traffic.gate.open();
+    const { processes, traffic, data } = this.parts;
+    // A statement that waits for a paused job's lock would keep the service from ever being idle.
+    const isBlocked = async () =>
+      traffic.hasPausedCommand && traffic.hasPendingCommand("postgres") && (await data.hasLockWaiter());
+    await processes.waitUntilIdle(undefined, isBlocked);
+    traffic.gate.open();
   }
 
   async describe(added: QueuedJob, sources: string[], waitedMs: number): Promise<DequeuedJob> {
@@ -305,6 +310,9 @@ export class JobDeliveryController implements JobDelivery {
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const requeued = await job.putAgain(action.job!.row?.kept ?? []);
+    const states = (await readKnownJobs(this.parts.data, new Map())).map(({ state }) => state);
+    // A job that was put back while it runs is listed only once, so two states mean two jobs.
+    const isFollowUpPaused = states.includes("ready") && states.includes("running");
     // The paused command may be a follow-up job's, which any worker can have taken.
     const isSecondPaused = pause !== undefined && !processes.listWorkerNames("first").includes(pause.sender);
     const isTaken = await this.offerKnown(requeued, action.job!, isSecondPaused ? "first" : "second");
@@ -331,7 +339,8 @@ export class JobDeliveryController implements JobDelivery {
     await secondRun;
     if (!hasEnded) await this.awaitLockRetries();
     if (!isTaken) return requeued ? "not taken" : "locked";
-    return hasEnded ? "ended" : "waited";
+    if (!hasEnded) return "waited";
+    return isFollowUpPaused ? "follow-up paused" : "ended";
   }
 
   async awaitLockRetries(): Promise<void> {

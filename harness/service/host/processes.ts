@@ -306,9 +306,13 @@ export class Processes {
     return traffic.packetCount === packetCount;
   }
 
-  async waitUntilIdle(maxMs = MAX_WAIT_FOR_IDLE_MS * measureSlowdown()): Promise<void> {
+  async waitUntilIdle(maxMs = MAX_WAIT_FOR_IDLE_MS * measureSlowdown(), isFutile = async () => false): Promise<void> {
     const startMs = performance.now();
-    for (let waitedMs = 0; !(await this.isIdle()) && waitedMs < maxMs; waitedMs = performance.now() - startMs)
+    for (
+      let waitedMs = 0;
+      !(await this.isIdle()) && waitedMs < maxMs && !(await isFutile());
+      waitedMs = performance.now() - startMs
+    )
       await sleep(Math.min(50, 1 + waitedMs / 5), undefined, { signal: this.options.signal });
   }
 

@@ -61,7 +61,7 @@ export interface Provider {
   reply(call: ReceivedCall): Response;
   /** The reply with status 429 or 503, if the SDK needs a particular one. */
   refuse?(call: ReceivedCall, status: number): Response;
-  /** For a batch, the reply with status 200 that lists its entries as failed. Undefined for any other call. */
+  /** For a batch, the reply with status 200 that lists its last entry as failed. Undefined for any other call. */
   refuseEntries?(call: ReceivedCall): Response | undefined;
 }
 

@@ -24,12 +24,14 @@ const toXml = (text: string, status = 200): Response =>
 export const readAwsAction = (call: ReceivedCall): string =>
   call.headers["x-amz-target"]?.split(".").at(-1) ?? String(readFields(call).Action ?? "");
 
+export const AWS_ENTRY_FIELD = /^\w+RequestEntr(?:y|ies\.member)\.(\d\d?)\.(.+)$/;
+
 /** The entries of an SQS or SNS batch, which the query protocol numbers in the names of its fields. Undefined for any other call. */
 export function listAwsEntries(call: ReceivedCall): Row[] | undefined {
   if (!/^(SendMessage|Publish)Batch$/.test(readAwsAction(call))) return undefined;
   const entries = listItems(readFields(call).Entries);
   for (const [name, value] of Object.entries(readFields(call))) {
-    const [, number, field] = /^\w+RequestEntr(?:y|ies\.member)\.(\d\d?)\.(\w+)$/.exec(name) ?? [];
+    const [, number, field] = AWS_ENTRY_FIELD.exec(name) ?? [];
     if (field) entries[Number(number) - 1] = { ...entries[Number(number) - 1], [field]: value };
   }
   return entries.filter(Boolean);
@@ -58,22 +60,29 @@ function replyToAwsBatch(call: ReceivedCall, Successful: readonly Row[], Failed:
 }
 
 /** SQS clients verify the digest of each message. */
+const acceptAwsMessage = (call: ReceivedCall, { MessageBody }: Row, index = 0): Row => ({
+  MessageId: makeUuid(call, index),
+  ...(MessageBody !== undefined && { MD5OfMessageBody: md5(String(MessageBody)) }),
+});
+
+const acceptAwsEntries = (call: ReceivedCall): Row[] | undefined =>
+  listAwsEntries(call)?.map((entry, index) => ({ Id: entry.Id, ...acceptAwsMessage(call, entry, index) }));
+
 export function replyAsAws(call: ReceivedCall): Response {
   const fields = readFields(call);
-  const accept = ({ MessageBody }: Row, index = 0) => ({
-    MessageId: makeUuid(call, index),
-    ...(MessageBody !== undefined && { MD5OfMessageBody: md5(String(MessageBody)) }),
-  });
-  const entries = listAwsEntries(call)?.map((entry, index) => ({ Id: entry.Id, ...accept(entry, index) }));
+  const entries = acceptAwsEntries(call);
   if (entries) return replyToAwsBatch(call, entries, []);
-  if (typeof fields.Action === "string") return wrapAwsResult(fields.Action, toXmlFields(accept(fields)));
+  if (typeof fields.Action === "string")
+    return wrapAwsResult(fields.Action, toXmlFields(acceptAwsMessage(call, fields)));
   const QueueUrl = fields.QueueName && `https://${new URL(call.url).host}/000000000000/${fields.QueueName}`;
-  return Response.json({ ...accept(fields), QueueUrl });
+  return Response.json({ ...acceptAwsMessage(call, fields), QueueUrl });
 }
 
+/** Accepts all entries but the last. */
 export function refuseAwsEntries(call: ReceivedCall): Response | undefined {
-  const failed = listAwsEntries(call)?.map(({ Id }) => ({ Id, Code: "InternalError", SenderFault: false }));
-  return failed && replyToAwsBatch(call, [], failed);
+  const accepted = acceptAwsEntries(call);
+  const failed = accepted?.splice(-1).map(({ Id }) => ({ Id, Code: "InternalError", SenderFault: false }));
+  return failed && replyToAwsBatch(call, accepted!, failed);
 }
 
 export function refuseAsAws(call: ReceivedCall, status: number): Response {

@@ -2,7 +2,7 @@
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import { type DataAccess, toTableId } from "../data/access.ts";
+import { analyzeDataAccess, type DataAccess, toTableId } from "../data/access.ts";
 import type { Catalog, DequeuedJob } from "../data/outcome.ts";
 import { hasRole } from "./queues.ts";
 
@@ -58,19 +58,21 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
   catalog: Catalog,
 ): Command[] {
   const queueTables = listQueueTables(job, catalog).map(toTableId);
+  const ownCatalog = { ...catalog, opaque: catalog.opaque.filter((name) => !catalog.opaqueOfQueues?.includes(name)) };
+  function isBookkeeping(command: Command): boolean {
+    const { reads, writes } = analyzeDataAccess(command, ownCatalog);
+    return job.library !== undefined && [...reads, ...writes].every((subject) => queueTables.includes(subject));
+  }
   const steps: Command[] = [];
   for (const command of commands.filter(({ at }) => job.groups.includes(at.process))) {
     const { sql, reads, writes, isWrite, at } = command;
-    const subjects = [...reads, ...writes];
-    const isBookkeeping =
-      subjects.length > 0 && subjects.every((subject) => queueTables.includes(subject)) && job.library !== undefined;
     // A COMMIT belongs to the job's own code, and not to the queue library, only if the preceding statement does.
     const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
     const isStep =
       sql === undefined
         ? !isQueueCommand(command, job) || addsJob(command)
-        : subjects.length > 0
-          ? !isBookkeeping
+        : reads.length + writes.length > 0
+          ? !isBookkeeping(command)
           : isOwnCommit;
     if (isStep) steps.push(command);
   }
