@@ -20,7 +20,8 @@ interface InstrumentOptions
   plan: AppPlan;
   cwd: string;
   supervisor: Supervisor;
-  hasPostgres: boolean;
+  /** Whether the workers may poll a queue in PostgreSQL, and Holdfast may wake them. */
+  hasPostgres?: boolean;
 }
 
 /** The additions to one process's environment. */
@@ -37,7 +38,7 @@ export class Instruments {
   private readonly ports: TcpListenerGroup;
   private readonly hasPostgres: boolean;
 
-  constructor({ plan, cwd, supervisor, hasPostgres, fail, ...routing }: InstrumentOptions) {
+  constructor({ plan, cwd, supervisor, hasPostgres = false, fail, ...routing }: InstrumentOptions) {
     const folder = makeSupervisedTempFolder(supervisor);
     chmodSync(folder, 0o755);
     const isNodeOnly = listRoles(plan).every(({ command }) => runsOnlyNode(command, cwd));
