@@ -7,16 +7,16 @@ import { definitions, page, sentence } from "./markdown.ts";
 export function checksPage(): string {
   return page(
     "Checks",
-    "This page lists the findings that Holdfast can report, with the names used in results. A report adds the fix.",
+    "This page lists the findings that Holdfast can report, with the names used in results. A report explains each one, and adds the fix.",
     [
       "## Locks",
       "Findings are grouped by [property](verdicts.md#properties).",
       ...lockCheckers.flatMap(({ property, classes }) => [
         `### ${property}`,
         definitions(
-          Object.entries(classes).map(([tag, { title, why, suspicion }]) => [
+          Object.entries(classes).map(([tag, { title, suspicion }]) => [
             tag,
-            `${sentence(suspicion ? `${title} (warning)` : title)} ${why}`,
+            sentence(suspicion ? `${title} (warning)` : title),
           ]),
         ),
       ]),

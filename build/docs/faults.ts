@@ -9,11 +9,12 @@ import { defaultFaultsSection } from "./default-faults.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
+const USUAL_TARGETS = { network: ["client", "link", "node"], redis: ["node"], worker: ["worker"] } as const;
 
 export function faultsPage(): string {
   return page(
     "Faults",
-    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. A `node` is a Redis server, and a `link` is the network path between one client and one node. Instantaneous faults take no duration (`for=`). " +
+    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. A `node` is a Redis server, and a `link` is the network path between one client and one node. Unless an entry says otherwise, a network fault can target a `link`, a `node` or a `client`, a Redis fault a `node`, and a worker fault a `worker`. Instantaneous faults take no duration (`for=`). " +
       "Redis faults require a server that Holdfast starts, unless their entry mentions `--allow-faults-on-external`.",
     [
       ...Object.entries(groups).map(([group, title]) =>
@@ -46,6 +47,7 @@ function shortForms(): string {
 
 function section({
   name,
+  group,
   aliases = [],
   summary,
   parameters,
@@ -57,17 +59,17 @@ function section({
   topologies,
 }: FaultDescription): string {
   const facts = [
-    `Can target: ${targets.map(code).join(", ")}${defaultTarget ? `, by default ${code(defaultTarget)}` : ""}.`,
-    ...(lasts ? [] : ["Instantaneous (no `for=`)."]),
+    ...(aliases.length > 0 ? [`Alias: ${aliases.map(code).join(", ")}.`] : []),
+    ...(isDeepStrictEqual(targets.toSorted(), USUAL_TARGETS[group])
+      ? []
+      : [`Can target: ${targets.map(code).join(", ")}.`]),
+    ...(defaultTarget ? [`Default target: ${code(defaultTarget)}.`] : []),
+    ...(lasts ? [] : ["Instantaneous."]),
     ...(topologies ? [`Topologies: ${topologies.map(code).join(", ")}.`] : []),
     ...(needs ? [`This fault ${machineNeeds[needs]}.`] : []),
     ...(needsOwnServer === "unless allowed" ? ["On your own Redis, requires `--allow-faults-on-external`."] : []),
   ];
-  return [
-    `### ${name}`,
-    `${sentence(summary)}${aliases.length > 0 ? ` Alias: ${aliases.map(code).join(", ")}.` : ""} ${facts.join(" ")}`,
-    ...describeParameters(name, parameters),
-  ].join("\n\n");
+  return [`### ${name}`, [sentence(summary), ...facts].join(" "), ...describeParameters(name, parameters)].join("\n\n");
 }
 
 /** A parameter that several faults share is described once, at the first of them. */

@@ -1,13 +1,10 @@
 import {
-  ALWAYS_ACCEPTED_OPTION_VALUES,
   APP_MODE_REQUIREMENTS,
   APP_RUN_MODES,
-  type AppOptionKey,
   type AppRunMode,
   describeFlagsSelectingMode,
   REUSED_PROCESSES_MODE,
 } from "../../harness/commands/app/modes.ts";
-import { flagName } from "../../harness/core/config/option.ts";
 import { appOptions } from "../../harness/jobs/options.ts";
 import { code, table } from "./markdown.ts";
 
@@ -23,23 +20,17 @@ export function modesSection(): string {
   return [
     "### Modes",
     "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
-      "`--dry-run` prints the selected mode. Each mode has its own defaults:",
+      "`--dry-run` prints the selected mode. A mode rejects the options that are only for another, and has its own defaults:",
     table(["mode", "selected by", "`--workers`", "`--jobs`"], overview),
     `For the worker test, and with only the \`redeliver\` fault, the default is ${code(`--workers ${workers}`)}.`,
     ...APP_RUN_MODES.map(describeMode),
   ].join("\n\n");
 }
 
-function describeMode({ name, needs, refuses, faults }: AppRunMode): string {
-  const flag = (key: AppOptionKey) => code(`--${flagName(key)}`);
-  const refused = [...new Set(refuses.flatMap(({ options }) => options))].map((key) => {
-    const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
-    return harmless === undefined ? flag(key) : `any ${flag(key)} but ${code(harmless)}`;
-  });
+function describeMode({ name, needs, faults }: AppRunMode): string {
   const lists = {
     Requires: needs.map((need) => APP_MODE_REQUIREMENTS[need]).join("; "),
     Faults: faults.map(code).join(", "),
-    Rejects: refused.join(", "),
   };
   const lines = Object.entries(lists).flatMap(([title, text]) => (text === "" ? [] : `- **${title}:** ${text}.`));
   return `#### ${name[0]!.toUpperCase()}${name.slice(1)}\n\n${lines.join("\n")}`;

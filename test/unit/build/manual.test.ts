@@ -34,9 +34,9 @@ test("the pages outside docs/reference have at most 25,000 words in total", () =
   expect(sum([...pagesIn("."), ...pagesIn("docs"), ...guides], countWords)).toBeLessThanOrEqual(25_000);
 });
 
-test("the whole manual has at most 52,000 words, as `wc -w` counts them", () => {
+test("the whole manual has at most 50,000 words, as `wc -w` counts them", () => {
   const pages = globSync("docs/**/*.md");
-  expect(sum(pages, (path) => readFileSync(path, "utf8").match(/\S+/g).length)).toBeLessThanOrEqual(52_000);
+  expect(sum(pages, (path) => readFileSync(path, "utf8").match(/\S+/g).length)).toBeLessThanOrEqual(50_000);
 });
 
 test("the page for coding agents is under 8 KB", () => {
