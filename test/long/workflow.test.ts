@@ -58,7 +58,8 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     rmSync(uploaded, { recursive: true });
     const env = { RUNNER_TEMP: folderForTest(), GITHUB_STEP_SUMMARY: join(folderForTest(), "summary.md") };
     const codes = [];
-    for (const step of steps.filter(({ run }) => run)) {
+    // The step with sudo configures GitHub's runner.
+    for (const step of steps.filter(({ run }) => run && !run.startsWith("sudo "))) {
       const folder = join(root, { ...defaults.run, ...step }["working-directory"]);
       codes.push((await execa("bash", ["-ec", offline(step.run)], { cwd: folder, env, reject: false })).exitCode);
     }
