@@ -277,3 +277,6 @@ export const isOnlyStepped = ({ worker, trials = [] }: AppResult): boolean =>
 
 /** Whether an outside call, as the worker test names it, is an email over SMTP. */
 export const isMailCall = (name: string): boolean => name.startsWith("mail to ");
+
+/** The property that holds a worker test's coverage while a finding has the guarantee's name. A run without findings lacks it. */
+export const COVERAGE_BESIDE_FINDINGS = "each fault";

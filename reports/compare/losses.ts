@@ -1,6 +1,7 @@
 // Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing nothing.
 
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import { COVERAGE_BESIDE_FINDINGS } from "../../harness/results/app-schema.ts";
 import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import {
   allLockMetrics,
@@ -220,8 +221,9 @@ const wasTestedByChance = ({ name }: Property, base: RunResult, { leftOut = [] }
 export const isSameHoldfastBuild = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
   one.version === other.version && one.commit === other.commit;
 
-/** Whether the head should have a property of the same name. Names change with the version, the lock or an assertion's code. */
-function keepsName({ arm = "" }: Property, base: RunResult, head: RunResult): boolean {
+/** Whether the head should have a property of the same name. Names change with the version, the lock, a fix or an assertion's code. */
+function keepsName({ name, arm = "" }: Property, base: RunResult, head: RunResult): boolean {
+  if (name === COVERAGE_BESIDE_FINDINGS && head.status === "passed") return false;
   if (!isSameHoldfastBuild(base, head) || !listGroups(head).includes(arm)) return false;
   return head.kind !== "simulation" || head.isApp === true || head.status === "failed";
 }

@@ -6,6 +6,7 @@ import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
 import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
   type AppResult,
+  COVERAGE_BESIDE_FINDINGS,
   type CrashStep,
   type FaultTrialOutcome,
   isCrashFailure,
@@ -243,7 +244,7 @@ function listProperties(
   const faults = Object.fromEntries(counted.map(({ situation, state }) => [situation, state !== "not tested"]));
   // The coverage is a property of its own, so that accepting a finding cannot turn an untested fault into a pass.
   const coverage = decidePassedOrUntested(
-    { name: findings.length > 0 || counted.some(({ state }) => state === "failed") ? "each fault" : name },
+    { name: findings.length > 0 || counted.some(({ state }) => state === "failed") ? COVERAGE_BESIDE_FINDINGS : name },
     { claim: "app: worker", evidence: { faults } },
     () => open && explainUntested(seen, open),
   );

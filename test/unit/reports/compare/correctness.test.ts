@@ -218,3 +218,11 @@ test("a comparison counts a new bug with two symptoms as one failure, and stores
   expect(correctness.filter(({ fails }) => fails)).toHaveLength(1);
   expect(defects).toMatchObject([{ steps: expect.arrayContaining([expect.objectContaining({ isFault: true })]) }]);
 });
+
+test("a fixed worker passes the comparison with its failed run", () => {
+  const coverage = { state: "held", tested: { faults: 1 } };
+  const violated = { name: "idempotent", state: "violated", message: "Done twice." };
+  const base = { ...appResult(), status: "failed", properties: [violated, { ...coverage, name: "each fault" }] };
+  const head = { ...appResult(), status: "passed", properties: [{ ...coverage, name: "idempotent" }] };
+  expect(compared(base, head).status).toBe("passed");
+});
