@@ -22,7 +22,18 @@ test.each([
 ])("the SDKs of %s providers accept their stubs", { timeout: 900_000 }, async (group, expected, names) => {
   rmSync(join(project, "ids.json"), { force: true });
   const options = ["--network", "private", "--bullmq", "all", "--only-faults", "redeliver", "--bail"];
-  const words = ["app", ...options, "--start-within", "3m", "--", "node", "worker.mjs", group];
+  const words = [
+    "app",
+    ...options,
+    "--start-within",
+    "3m",
+    "--allow-write",
+    project,
+    "--",
+    "node",
+    "worker.mjs",
+    group,
+  ];
   const { exitCode, stdout } = await startHarness(words, project);
   expect(exitCode, stdout).toBe(expected);
   const ids = JSON.parse(readFileSync(join(project, "ids.json"), "utf8"));

@@ -20,7 +20,8 @@ test.each([
   ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED, ONCE]],
   ["logsAttempts twoKeys prefix abrupt", Array(8).fill(ONCE)],
 ])("harness app passes the correct mail worker '%s' under every fault", async (traits, expected) => {
-  const { exitCode, rows, text } = await runMailer(traits, "--assume", "harmless=POST alerts.example/page");
+  const harmless = ["POST alerts.example/page", "write to Redis errors"].map((one) => `--assume=harmless=${one}`);
+  const { exitCode, rows, text } = await runMailer(traits, ...harmless);
   expect([exitCode, rows], text).toEqual([0, expected]);
 });
 

@@ -15,8 +15,12 @@ const FAIL_WITH_CALL =
 const ADD_RETRIES =
   'Add the job with `attempts` and `backoff` that outlast an outage. { attempts: 10, backoff: { type: "exponential", delay: 1000 } } covers 8 minutes.';
 /** Before version 10, `stop` resolves while jobs still run. */
-const STOP_PG_BOSS =
-  'Stop pg-boss, which finishes its job, and then exit: boss.once("stopped", () => process.exit()); process.once("SIGTERM", () => boss.stop()).';
+const STOP_BY_LIBRARY: Partial<Record<string, string>> = {
+  "pg-boss":
+    'Stop pg-boss, which finishes its job, and then exit: boss.once("stopped", () => process.exit()); process.once("SIGTERM", () => boss.stop()).',
+  "graphile-worker":
+    'Pass `noHandleSignals: true`, and let the runner finish its job before you exit: process.once("SIGTERM", () => runner.stop().then(() => process.exit())).',
+};
 /** `close` alone leaves the process running if it has another connection or a server. */
 const CLOSE_THEN_EXIT =
   'Close every worker, which finishes its job, and then exit: process.once("SIGTERM", () => worker.close().then(() => process.exit())). In NestJS, call app.enableShutdownHooks().';
@@ -77,6 +81,6 @@ export function adviseOnCrash(step: FailedStep, library: string): string | undef
 
 /** A worker that is closed properly finishes its job, so only a job that outlived its worker shows that it was not. */
 export function adviseOnShutdown(step: FailedStep, library: string): string | undefined {
-  const shutDown = isBull(library) ? CLOSE_THEN_EXIT : library === "pg-boss" ? STOP_PG_BOSS : undefined;
+  const shutDown = isBull(library) ? CLOSE_THEN_EXIT : STOP_BY_LIBRARY[library];
   return shutDown && step.wasAcknowledged ? adviseOnCrash(step, library) : shutDown;
 }

@@ -79,6 +79,10 @@ function findReturnMs(crash: Snapshot): number | undefined {
   return timesMs.length > 0 ? Math.ceil(Math.max(...timesMs)) + CLAIM_EXPIRY_MARGIN_MS : undefined;
 }
 
+/** Whether a timer in a running worker may have to take the job back. A further jump before that would return the job too late. */
+const awaitsTimer = (now: Snapshot): boolean =>
+  listKnownJobs(now).some(({ state, markStalled }) => state === "running" && !markStalled);
+
 export class CrashRecovery {
   private readonly job: TimedJob;
   private readonly judge: RecoveryChecker;
@@ -158,14 +162,19 @@ export class CrashRecovery {
         earlierCalls: state.effectsAfter,
         areStalled: period.fromMs === returnMs,
       });
-      const run = await runWorkers(job, {
+      const until: Parameters<typeof runWorkers>[1] = {
         patience: earlier ? 2 : 1,
         mustWait: (now) =>
           (elapsedMs() < period.untilMs ||
             (isRetrying(now, testbed.isRunningJob(now)) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
           !stopsWaiting(now),
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites && !plan.check,
-      });
+      };
+      let run = await runWorkers(job, until);
+      if (period.fromMs === returnMs && awaitsTimer(run.snapshot)) {
+        testbed.deployment.waits.fireTimers("sweep");
+        run = await runWorkers(job, until);
+      }
       notePeriod({ ...period, untilMs: Math.min(period.untilMs, elapsedMs()) }, run.snapshot);
       if (period.untilMs === plan.recoverWithinMs) noteDeadline();
       return run;
@@ -231,9 +240,6 @@ export class CrashRecovery {
       const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
       if (!isDecided) await waitInRealTime();
     };
-    // A timer in a running worker may have to take the job back. A further jump before that would return the job too late.
-    const awaitsTimer = (now: Snapshot) =>
-      listKnownJobs(now).some(({ state, markStalled }) => state === "running" && !markStalled);
 
     // Once its queue has ended an unfinished job, only a task of the program can repair it. The confirmation tries every jump for that.
     const isGivenUp = (now: Snapshot) =>

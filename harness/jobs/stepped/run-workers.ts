@@ -4,6 +4,7 @@ import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import { hasFailedAttempt, hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
 import type { JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
+import { hasOwnData } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 /** Polling slows down while the workers are idle, because each poll copies all data. */
@@ -63,7 +64,9 @@ export async function runWorkers(
   /** The first run has shown how long a completed job can still be busy. After a provider's fault that failed no attempt, it may retry on its own. */
   function findRestLimitMs(now: Snapshot): number {
     const isAsRecorded = isCompleted(recording, now) && (!testbed.onCall || hasFailedAttempt(recording, now));
-    const knownMs = patience === 1 && isAsRecorded ? testbed.job?.idleMs : undefined;
+    // A task that new workers run at their start could still act on the job's own data.
+    const isOver = isAsRecorded && !hasOwnData(recording, now);
+    const knownMs = patience === 1 && isOver ? testbed.job?.idleMs : undefined;
     return Math.min(job.restLimitMs, knownMs ?? job.restLimitMs);
   }
   const findIdleLimitMs = (now: Snapshot) =>

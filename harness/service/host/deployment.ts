@@ -148,7 +148,7 @@ export class Deployment {
     };
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
     this.data = new Databases(redis.admin, surroundings.database);
-    this.waits = new QueueWaits(this.data, traffic, () => this.places.tell("poll"));
+    this.waits = new QueueWaits(this.data, traffic, (kind) => this.places.tell(kind));
     const { processes, data, waits, hasPostgres } = this;
     this.testbed = new RealTimeTestbed({
       processes,

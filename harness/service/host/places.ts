@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { groupBy } from "../../core/collections.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
-import type { CommandSourceLine } from "./preload/settings.ts";
+import type { CommandSourceLine, QueueTimer } from "./preload/settings.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a process to report source lines. On timeout, the report just lacks them. */
@@ -40,7 +40,7 @@ export class SourceLineFinder {
   }
 
   /** Sends a line that has no answer to the hook of each process. */
-  tell(line: "poll"): void {
+  tell(line: QueueTimer): void {
     for (const { socket } of this.processes) socket.write(`${line}\n`);
   }
 

@@ -1,5 +1,6 @@
 // Cuts short the times in which a known queue only waits: for its next poll, or for the end of a job's delay.
 import type { Databases } from "../data/data.ts";
+import type { QueueTimer } from "../host/preload/settings.ts";
 import type { TrafficProxy } from "../host/traffic.ts";
 import type { KnownJob, QueueData } from "./known-job.ts";
 import { isBrieflyDelayed, isRetryDue, listKnownJobs } from "./known-jobs.ts";
@@ -28,20 +29,21 @@ export function dependsOnTime({ keys, tables }: QueueData): boolean {
 export class QueueWaits {
   private readonly data: Databases;
   private readonly traffic: TrafficProxy;
-  private readonly askToPoll: () => void;
+  /** Fires these timers in the workers of a known queue. */
+  readonly fireTimers: (kind: QueueTimer) => void;
   private polledAtMs = 0;
 
-  constructor(data: Databases, traffic: TrafficProxy, askToPoll: () => void) {
+  constructor(data: Databases, traffic: TrafficProxy, fireTimers: (kind: QueueTimer) => void) {
     this.data = data;
     this.traffic = traffic;
-    this.askToPoll = askToPoll;
+    this.fireTimers = fireTimers;
   }
 
   /** Ends the sleep of the workers that poll a known queue. */
   pollNow(): void {
     if (performance.now() < this.polledAtMs + MIN_POLL_GAP_MS) return;
     this.polledAtMs = performance.now();
-    this.askToPoll();
+    this.fireTimers("poll");
   }
 
   /** Makes the workers poll if a job is ready. */

@@ -2,7 +2,7 @@
 import { ChildProcess } from "node:child_process";
 import { basename } from "node:path";
 import { recordSourceLines } from "./note-places.ts";
-import { watchPollTimers } from "./poll-timers.ts";
+import { watchQueueTimers } from "./queue-timers.ts";
 import { redirectHosts } from "./redirect-hosts.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./settings.ts";
 
@@ -14,7 +14,7 @@ const {
 }: Partial<PreloadSettings> = JSON.parse(process.env[SETTINGS_VARIABLE] ?? "{}");
 if (redirects.length > 0 || defaults) redirectHosts(redirects, defaults);
 if (defaults) replaceSendmail(defaults.sendmail);
-if (placesPort !== undefined) recordSourceLines(placesPort, mayPollQueue ? watchPollTimers() : undefined);
+if (placesPort !== undefined) recordSourceLines(placesPort, mayPollQueue ? watchQueueTimers() : undefined);
 
 /** Covers a `sendmail` that is started by its path, as Nodemailer's option `path` does. */
 function replaceSendmail(replacement: string): void {

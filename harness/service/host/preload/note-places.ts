@@ -8,14 +8,14 @@ import { isHttp, isResp, Link, MAIL_COMMAND, type ProxiedConnectionHooks } from 
 import { CallSiteTracker } from "../../../traffic/places/calls.ts";
 import { CallOriginReader } from "../../../traffic/places/origins.ts";
 import { keepSourceMapsOfLoader, locateExecutedCode } from "./compiled-in-memory.ts";
-import type { CommandSourceLine } from "./settings.ts";
+import type { CommandSourceLine, QueueTimer } from "./settings.ts";
 
 const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {} };
 
 type SocketWriteChunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
-/** @param onPoll called when Holdfast sends `poll` on the control connection */
-export function recordSourceLines(port: number, onPoll?: () => void): void {
+/** @param fireTimers called when Holdfast names a timer on the control connection */
+export function recordSourceLines(port: number, fireTimers?: (kind: QueueTimer) => void): void {
   keepSourceMapsOfLoader();
   const reader = new CallOriginReader(locateExecutedCode);
   const time = { eventsRun: 0, current: { name: "service" } };
@@ -58,7 +58,7 @@ export function recordSourceLines(port: number, onPoll?: () => void): void {
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })
-        .on("line", (line) => (line === "poll" ? onPoll?.() : handleControlLine(line)))
+        .on("line", (line) => (line === "poll" || line === "sweep" ? fireTimers?.(line) : handleControlLine(line)))
         .on("error", () => {});
     }
     return new Link(NO_OP_CONNECTION, () => NO_OP_CONNECTION, { ...ends, actor: undefined }, watcher);

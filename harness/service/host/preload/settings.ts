@@ -26,9 +26,12 @@ export interface PreloadSettings {
   redirects: HostRedirect[];
   /** Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a JSON array of `CommandSourceLine`. */
   placesPort?: number | undefined;
-  /** Whether the process may poll a queue in PostgreSQL. A `poll` line on the control port then ends its sleep. */
+  /** Whether the process may poll a queue in PostgreSQL. A `QueueTimer` line on the control port then fires those timers. */
   mayPollQueue?: boolean;
 }
+
+/** A queue library's timer: its next poll, or its next search for the jobs of dead workers. */
+export type QueueTimer = "poll" | "sweep";
 
 export interface CommandSourceLine {
   kind: string;
