@@ -101,11 +101,15 @@ function addConditions(plan: AppPlan, seen: WorkerObservations, row: Row): Row {
 
 function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): Row[] {
   const verdict = redelivery?.properties?.find(({ name }) => name === IDEMPOTENT)?.state;
+  const isLostAfterSkip = [redelivery?.counterexample, ...(redelivery?.further ?? [])].some((one) =>
+    one?.schedule.trial?.includes("redelivered-and-killed"),
+  );
   return (["afterwards", "concurrently"] as const).map((kind): Row => {
     const row = { fault: "redeliver", situation: DELIVERIES[kind] };
     if (job?.isDeliveredOnce) return { ...row, state: "not applicable", outcome: "the job has no retries" };
     if (!deliveries[kind] || !verdict || verdict === "not tested") return { ...row, ...NOT_TESTED };
-    const { harm } = deliveries[kind];
+    const { harm = kind === "concurrently" && isLostAfterSkip ? "lost if the first dies" : undefined } =
+      deliveries[kind];
     if (!harm) return { ...row, ...ONCE };
     return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: harm };
   });

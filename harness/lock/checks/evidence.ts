@@ -18,7 +18,7 @@ const TRANSIT_NS = 2e6;
 /** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults and the keys' expiries, in time order. */
 export function buildFindingTimeline(
   round: LockRound,
-  { notes, executions, kind }: Anomaly & { kind?: string },
+  { tag, atNs, notes, executions, kind }: Anomaly & { kind?: string },
 ): Evidence[] {
   const noted = new Map<HistoryEvent, Evidence>();
   for (const [event, note, ends] of notes()) {
@@ -27,7 +27,8 @@ export function buildFindingTimeline(
     noted.set(event, { ...(before ?? event), note: before ? `${before.note}; ${note}` : note, ...ends });
   }
   const times = [...noted.keys()].filter(({ op }) => op !== "witness" && op !== "round").map(({ atNs }) => atNs);
-  const span = { startNs: Math.min(...times), endNs: Math.max(...times) };
+  // A call that never returns has no last event, but its commands show what it waits for.
+  const span = { startNs: Math.min(...times), endNs: Math.max(...times, tag.startsWith("hang:") ? atNs : 0) };
   const workers = executions.map(({ worker }) => worker);
   const sent = round
     .commandsOn(executions[0]?.key ?? "\n", span)

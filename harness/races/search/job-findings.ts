@@ -48,7 +48,8 @@ export function explainDuplicateJob(
   if (judged.run.outcome?.reusedKeys?.length)
     return { cause: "The provider rejects such a call, so the job cannot finish.", fix: REUSED_KEY_FIX };
   const { cause, fix } = findCause(profiler, judged, ruling);
-  return { cause: [...suggestReadOnly(listWrongCalls(ruling)).map((line) => `${line}\n`), cause].join(""), fix };
+  const repeated = ruling.nearest.data.some(({ isExtra }) => isExtra) ? listWrongCalls(ruling) : [];
+  return { cause: [...suggestReadOnly(repeated).map((line) => `${line}\n`), cause].join(""), fix };
 }
 
 function findCause(

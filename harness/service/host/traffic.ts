@@ -411,6 +411,7 @@ export class TrafficProxy {
     };
     const kill = () => {
       connection.isDead = true;
+      entry.text = `${fault.at.command}: was paused before it sent the command`;
       sender.kill();
       release();
     };
@@ -431,6 +432,8 @@ export class TrafficProxy {
     text: string,
   ): RecordedTimelineEntry {
     const { link, sender, isIdle, lane = sender.name } = connection;
+    // A killed sender's commands never reach the server, so the timeline must not show them.
+    if (connection.isDead) return { atMs: this.nowMs(), process: lane, kind, text };
     const entry = this.addTimelineEntry(lane, kind, text);
     if (kind === "command") {
       this.log.requests.addCommand(link, entry);
