@@ -6,7 +6,7 @@ import { keyPattern } from "../../redis/commands.ts";
 import { CRASH_IDS } from "../../service/plan.ts";
 import { diffFields, listRemoved, NO_CHANGE } from "./fields.ts";
 import { listJobChildren } from "./job-children.ts";
-import { usesKnownQueue } from "./job-state.ts";
+import { isCompleted, usesKnownQueue } from "./job-state.ts";
 import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import { type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
@@ -24,6 +24,7 @@ export interface Obstacle {
 type StagedCrash = { recording: JobRecording; states: CrashState[] } | Obstacle;
 
 const ONE_JOB_AT_A_TIME: Obstacle = { obstacle: "the worker was not seen to hold more than one" };
+const ONLY_FIRST_JOB_WORKS: Obstacle = { obstacle: "the further jobs had no effect, so add the data that they need" };
 
 /** How long a parent gets to notice that its child has died. Celery alone waits 10 s for a lost worker's result. */
 const PARENT_REACTION_MS = 30_000;
@@ -130,7 +131,8 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   if (!claim || !dequeue) return { obstacle: "no step reserves the job for redelivery" };
   testbed.watchForMixedOutput();
   return await stageOnWorkers(job, () => runSeveralJobs(job, claim, dequeue), {
-    isConclusive: (staged) => staged === ONE_JOB_AT_A_TIME || !("obstacle" in staged),
+    isConclusive: (staged) =>
+      staged === ONE_JOB_AT_A_TIME || staged === ONLY_FIRST_JOB_WORKS || !("obstacle" in staged),
     isPaused: true,
     // The producer runs on the real clock.
     timeMs: Date.now(),
@@ -159,7 +161,7 @@ async function runSeveralJobs(job: TimedJob, claim: CrashState, dequeue: CrashSt
   let held = 0;
   for await (const step of stepWorkers(job, queued)) {
     const effects = testbed.hasEffectsInData ? step.snapshot.effects : step.effectsBefore;
-    if (effects.length > (held > 1 ? effectsPerJob : 0)) break;
+    if (effects.length > (held > 1 ? effectsPerJob : 0) || isCompleted(recording, step.snapshot)) break;
     // The gap inside a claim of two commands has been tested with one job.
     if (step.changed.length === 0 || (resembles(step, dequeue, dequeue) && !resembles(step, claim, dequeue))) continue;
     const taken = effects.length === 0 ? await countTaken(step.snapshot) : 0;
@@ -179,6 +181,7 @@ async function runSeveralJobs(job: TimedJob, claim: CrashState, dequeue: CrashSt
   // Until the acknowledgements, finished jobs look like those that a crashed worker held.
   const { snapshot: finished } = await runWorkers(batch);
   if (held < 2) return ONE_JOB_AT_A_TIME;
+  if (finished.effects.length === effectsPerJob) return ONLY_FIRST_JOB_WORKS;
   if (finished.effects.length !== allEffects) return { obstacle: "the jobs did not each have their own effect" };
   return { recording: { ...batch.recording, queued, finished }, states };
 }

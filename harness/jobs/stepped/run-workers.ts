@@ -40,6 +40,7 @@ export interface TimedJob {
 export async function runWorkers(
   job: Omit<TimedJob, "jobMs">,
   until: {
+    /** Replaces the job's own idle limits, until a known queue has completed the job. */
     idleLimitMs?: number;
     /** Multiplies the job's own idle limits. */
     patience?: number;
@@ -70,7 +71,8 @@ export async function runWorkers(
     return Math.min(job.restLimitMs, knownMs ?? job.restLimitMs);
   }
   const findIdleLimitMs = (now: Snapshot) =>
-    until.idleLimitMs ?? patience * (findBusyLimitMs(now) ?? findRestLimitMs(now));
+    (isCompleted(recording, now) ? undefined : until.idleLimitMs) ??
+    patience * (findBusyLimitMs(now) ?? findRestLimitMs(now));
   const startMs = performance.now();
   const measureIdleMs = testbed.createIdleMeter();
   const countChange = createCounter();
