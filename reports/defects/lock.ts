@@ -1,7 +1,13 @@
 // The defects of `harness lock` and `harness explore --lock`. Both show a search's shrunk schedules, if there are any.
 
 import type { Finding } from "../../harness/contracts/check.ts";
-import { type FailureCause, findingTag, nameRootCause, type ShownFinding } from "../../harness/results/causes.ts";
+import {
+  beginAlike,
+  type FailureCause,
+  findingTag,
+  nameRootCause,
+  type ShownFinding,
+} from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { IdentifiedFinding } from "../../harness/results/tested.ts";
@@ -55,8 +61,14 @@ function listBugs(result: LockResult | ExploreResult): LockBug[] {
     if (same) same.consequences.push(...cause.findings.filter((one) => !hasSymptom(same, findingTag(one))));
     else bugs.push({ cause, consequences: [] });
   }
-  return bugs;
+  // The same mistake can also occur after a fault that excuses it. That is no finding of its own.
+  const isExcusedRepeat = ({ cause }: LockBug) =>
+    cause.inherent && bugs.some((other) => hasSameRoot(other.cause, cause));
+  return bugs.filter((bug) => !isExcusedRepeat(bug));
 }
+
+const hasSameRoot = (failing: FailureCause, { arm, root }: FailureCause): boolean =>
+  !failing.inherent && failing.arm === arm && root.check === "ownership" && beginAlike(failing.root, root);
 
 const hasSymptom = ({ cause, consequences }: LockBug, tag: string): boolean =>
   [...cause.findings, ...consequences].some((finding) => findingTag(finding) === tag);

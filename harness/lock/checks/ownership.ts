@@ -168,7 +168,7 @@ function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<JobExecution,
   const [who, whose] = isOtherJob
     ? [
         `In worker ${thief.worker}, ${verb === "deleted" ? "the release" : "a command"} of job ${thief.job}`,
-        `job ${execution.job}`,
+        thief.job === execution.job ? "the next delivery" : `job ${execution.job}`,
       ]
     : [`Worker ${thief.worker}`, workerName(execution)];
   const read = () => separateRead(round, touch);

@@ -94,7 +94,8 @@ function axisUpTo(most: number, bottom: number, label: (value: number) => string
   const scale = scaleLinear().domain([0, most]).nice(4);
   const [, end = most] = scale.domain();
   const at = (value: number) => `${Math.round(10_000 * Math.min(1, value / end)) / 100}%`;
-  const ticks = scale.ticks(4).map((value) => {
+  // More than six labels touch each other in a narrow card.
+  const ticks = scale.ticks(scale.ticks(4).length > 6 ? 3 : 4).map((value) => {
     const anchor = value === 0 ? "start" : value >= end * 0.97 ? "end" : "middle";
     return html`<line class="grid" x1="${at(value)}" x2="${at(value)}" y1="0" y2="${bottom}"/><text class="tick" x="${at(value)}" y="${bottom + 15}" text-anchor="${anchor}">${label(value)}</text>`;
   });

@@ -36,7 +36,7 @@ export interface ChartFigure {
 
 /** A chart drawn twice, for desktop and phone, with its legend and a table of its numbers. */
 export function renderChartFigure({ id, title, note, legend = [], width = 1040, draw, table }: ChartFigure): Markup {
-  return html`<figure${table === undefined ? "" : html` data-rows="${id}-numbers"`}><figcaption>${title}${note === undefined ? "" : html`<small>${note}</small>`}</figcaption>${legendList(legend)}
+  return html`<figure${table === undefined ? "" : html` data-rows="${id}-numbers"`}><figcaption>${title}${note ? html`<small>${note}</small>` : ""}</figcaption>${legendList(legend)}
 <div class="wide">${draw({ width, compact: false })}</div><div class="narrow">${draw({ width: 343, compact: true })}</div>${
     table === undefined
       ? ""

@@ -48,12 +48,18 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines
   if (curves.length === 0) return html``;
   const values = [...new Set(curves.flatMap(({ marks }) => marks.map(({ value }) => value)))].sort((a, b) => a - b);
   const hasRings = curves.some(({ marks }) => marks.some(({ isOverloaded }) => isOverloaded));
+  const hasRanges = curves.some(({ marks }) => marks.some(({ range: [low, high] }) => low < high));
   const cell = ({ marks }: Curve, value: number) =>
     formatValue(shown, marks.find((mark) => mark.value === value)?.figure);
   return renderChartFigure({
     id,
     title: loadMetricLabel(shown),
-    note: `A vertical line goes from the lowest round to the highest.${hasRings ? " A ring marks a step where the backlog grew." : ""}`,
+    note: [
+      hasRanges && "A vertical line goes from the lowest round to the highest.",
+      hasRings && "A ring marks a step where the backlog grew.",
+    ]
+      .filter(Boolean)
+      .join(" "),
     legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
     draw: (size) => draw(size, { of, shown, curves, values }),
     table: {

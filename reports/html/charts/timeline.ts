@@ -103,6 +103,9 @@ const executionText = (execution: string): string =>
 const laneTitle = ({ worker, execution }: Pick<WorkerTimelineLane, "worker" | "execution">, y: number): Markup =>
   html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : truncateChartLabel(executionText(execution), 32)}</tspan></text>`;
 
+/** Keeps a label at either edge inside the chart. */
+const anchorAt = (share: number): string => (share < 4 ? "start" : share > 96 ? "end" : "middle");
+
 function drawLane(lane: WorkerTimelineLane, index: number, place: TimeScale, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
@@ -113,7 +116,7 @@ function drawLane(lane: WorkerTimelineLane, index: number, place: TimeScale, y: 
     // Where events are close together in the timeline, number only some of them, so that the numbers fit even on a phone.
     const numbered = !hidesLast && place.share(atMs) - lastNumber > 6;
     if (numbered) lastNumber = place.share(atMs);
-    return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${place.share(atMs) > 96 ? "end" : "middle"}">${number}${command !== undefined && ` ${truncateChartLabel(command, 12)}`}</text>`}`;
+    return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${anchorAt(place.share(atMs))}">${number}${command !== undefined && ` ${truncateChartLabel(command, 12)}`}</text>`}`;
   });
   return html`<g class="${colour}"><line class="lane" x1="0%" x2="100%" y1="${y}" y2="${y}"/>${lane.holds.map((hold) => drawHold(hold, place, y))}${marks}</g>`;
 }

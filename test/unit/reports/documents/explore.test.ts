@@ -168,3 +168,11 @@ test.each(["terminal", "markdown", "html", "junit"])(
     );
   },
 );
+
+test("a mistake that fails the run is not also listed as one that no lock can prevent", () => {
+  const [defect] = exploreResult().defects;
+  const findings = [deletedBy(2), { ...deletedBy(2), inherent: true }];
+  const defects = [false, true].map((inherent, at) => ({ ...defect, findings: [at], consequences: [], inherent }));
+  const shown = listLockDefects({ ...exploreResult(), findings, defects }, []);
+  expect(shown.map(({ isTolerated }) => isTolerated)).toEqual([false]);
+});
