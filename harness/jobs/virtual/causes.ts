@@ -27,13 +27,15 @@ export function findCauses(service: Service, { kind, property, trial }: Failure)
   return listFaultedServers(service);
 }
 
-/** Notes whether BullMQ gave up a job that stalled too often. Only its script's commands show that. */
-export function watchForStalledJobs(service: Service): void {
-  const { traffic } = service.place.scene;
+const MAX_RECORDED_COMMANDS = 10_000;
+
+/** Stores the executed Redis commands, to analyze them only when a verdict needs them. */
+export function recordExecutedCommands({ place, recorder, executed }: Service): void {
+  const { traffic } = place.scene;
   const { onExecuted } = traffic;
   traffic.onExecuted = (command, sender) => {
     onExecuted?.(command, sender);
-    service.hasStalledTooOften ||= command.words.includes("job stalled more than allowable limit");
+    if (executed.length < MAX_RECORDED_COMMANDS) executed.push({ command, atNs: recorder.now() });
   };
 }
 

@@ -30,6 +30,7 @@ import { describeInactivity } from "./residue.ts";
 
 const LOG_LINE_MAY_BE_LOST_HINT =
   "If the program logs a job after doing it, the job may be done, and only its log line lost. --effect-sql and --effect-http observe the real effect instead of the log.";
+const BULLMQ_STALLED_ERROR = "job stalled more than allowable limit";
 const STALLED_TOO_OFTEN_HINT =
   "BullMQ moved a job to its failed set, because the job stalled too often. By default, a job may stall only once. Raise maxStalledCount in the Worker's options.";
 const ADD_JOB_ID_HINT =
@@ -216,7 +217,8 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   if (ignored) return [lost, describeIdempotencyKeyReuse(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
-  if (service.hasStalledTooOften) return [lost, STALLED_TOO_OFTEN_HINT];
+  if (service.executed.some(({ command }) => command.words.includes(BULLMQ_STALLED_ERROR)))
+    return [lost, STALLED_TOO_OFTEN_HINT];
   return [
     lost,
     ...(findJobName(service, harm) === undefined ? [ADD_JOB_ID_HINT] : []),

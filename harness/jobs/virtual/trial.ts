@@ -20,7 +20,7 @@ import { readJobs } from "../record/ledger.ts";
 import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
-import { watchForStalledJobs } from "./causes.ts";
+import { recordExecutedCommands } from "./causes.ts";
 import { trackJobsInterruptedByShutdown } from "./deploys.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listWorkloads, runWorkload } from "./loads.ts";
@@ -40,7 +40,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const stored = openQueueInspector(service);
   const findUntaken = createUnconsumedQueueCheck(service, stored);
   const warnOfDeploys = trackJobsInterruptedByShutdown(service);
-  watchForStalledJobs(service);
+  recordExecutedCommands(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {

@@ -7,6 +7,7 @@ import { getOrCompute } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
 import { listRedisDatabases } from "../../sandbox/servers/addresses.ts";
 import { findUserServerAddresses, redirectAddressesToTestServers } from "../../sandbox/servers/own-servers.ts";
+import type { CommandLine } from "../../simulation/redis/model.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
@@ -44,8 +45,8 @@ const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
 export class Service {
-  /** Whether BullMQ failed a job because it had stalled too often. */
-  hasStalledTooOften = false;
+  /** The first commands that Redis has executed, kept to explain a lost job or a missing log line. */
+  readonly executed: { command: CommandLine; atNs: number }[] = [];
   readonly plan: AppPlan;
   readonly place: AppPlace;
   readonly sim: Sim;
