@@ -3,7 +3,7 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
-import { findingKeyOfFailure, groupFailuresByCause } from "../../harness/results/converge-causes.ts";
+import { groupFailuresByCause } from "../../harness/results/converge-causes.ts";
 import type { ConvergeCrdt, ConvergeFailure, ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { matchesKnownFinding } from "../../harness/results/known.ts";
 import { identifyFailure } from "../../harness/results/tested.ts";
@@ -84,11 +84,9 @@ export function describeCounterexample({ crdt, failure }: CrdtCounterexample, ha
   };
 }
 
-/** Names the faults, because the steps do not mark all of them. A reordering or an overlap is easy to miss. */
-function describeTrigger(failure: ConvergeFailure): string | undefined {
-  const { faults = [] } = failure.needs && !failure.shrinkingCutShort ? findingKeyOfFailure(failure) : {};
-  return faults.length > 0 ? `The steps involve: ${faults.join(", ")}.` : undefined;
-}
+/** Points out a reordering, which no single step shows. */
+const describeTrigger = ({ needs, contrast }: ConvergeFailure): string | undefined =>
+  contrast && needs?.includes("reordering") ? "A message overtakes an earlier one." : undefined;
 
 function describeContrast(
   failure: ConvergeFailure,

@@ -88,7 +88,9 @@ function renderExcerpt(defect: Defect, paint: TerminalStyles, width: number): st
 }
 
 function chooseSteps(steps: readonly DefectStep[]): DefectStep[] {
-  const omitted = new Set(steps.filter(({ isContext }) => isContext).slice(0, Math.max(0, steps.length - USUAL_STEPS)));
+  const surplus = steps.filter(({ isContext }) => isContext).slice(0, Math.max(0, steps.length - USUAL_STEPS));
+  // Omitting a single step would save no line.
+  const omitted = new Set(surplus.length > 1 ? surplus : []);
   return steps
     .filter((step) => !omitted.has(step))
     .filter(

@@ -68,7 +68,7 @@ function findCause(
   if (mode === "redelivered-and-killed")
     return {
       cause: "The second worker skipped the job but acknowledged it.",
-      fix: "Make the worker fail or retry later, unless the work is really complete.",
+      fix: "If it found a marker, mark the job as done after its call, not before. If it found a lock, fail or retry later.",
     };
   if (!pause) {
     if (!lock)

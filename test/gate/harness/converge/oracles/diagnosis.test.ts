@@ -16,7 +16,8 @@ const findDecisiveStep = ({ steps, contrast }) => steps[contrast?.step]?.kind;
 
 test.each([
   ["clock-not-saved", "restart"],
-  ["operation-applied-twice", "again"],
+  // Its final exchange repeats the message too, so no nearer run passes.
+  ["operation-applied-twice", undefined],
   ["prototype-keys", undefined],
   ["removes-only-own-tags", undefined],
 ])("the counterexample of the CRDT broken/%s names no cause, and passes without the step %s", async (name, kind) => {
