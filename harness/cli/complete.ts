@@ -23,7 +23,7 @@ export async function complete(words: readonly string[]): Promise<string[]> {
   const command = words.length > 1 && (await commandIndex.find(({ name }) => name === words[0])?.load());
   if (!command) {
     for (const { name, summary } of commandIndex) parser.command(name, summary);
-    return await parser.getCompletion(words);
+    return [...(await parser.getCompletion(words))];
   }
   const previous = words.at(-2);
   for (const [key, option] of Object.entries(command.options)) {
