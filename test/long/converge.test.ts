@@ -61,7 +61,7 @@ test.each([
   ["background", { push: "caught" }, {}],
   ["notes", { seeds: 3 }, {}],
   ["editor", {}, { schedules: 600 }],
-  ["notes", { censors: true }, {}],
+  ["notes", { shouts: true }, {}],
   ["notes", { shouts: true, syncChangesView: true }, {}],
   ["notes", { bulk: 100, page: 1, syncChangesView: true }, { schedules: 2, ops: 4, regions: 3 }],
   ["messages", { order: "causal" }, { schedules: 600 }],
