@@ -53,6 +53,12 @@ test.each([
   expect(exitCode, text).toBe(0);
 });
 
+test("a follow-up job without a backoff is advised to get one, although its origin has one", async () => {
+  const { rows, text } = await run("defers", "provider-error");
+  expect(rows, text).toEqual(["failed: lost"]);
+  expect(text).toContain("`attempts` and `backoff`");
+});
+
 test("a follow-up job that is added twice needs a jobId, and then passes", async () => {
   const broken = await run("forwards", "redeliver,worker-terminate", "--bail");
   expect(broken.text).toContain("Fix: Add the follow-up job with a `jobId`");

@@ -156,7 +156,10 @@ export function planSandbox(call: CommandCall): SandboxedWork | undefined {
       ...(values.toxiproxy ? [normalizeHostPort(values.toxiproxy.hostname, Number(values.toxiproxy.port || 80))] : []),
       ...named,
     ],
-    requiredPorts: values.dryRun ? [] : ports.filter((port) => typeof port === "number"),
+    // `app` refuses a port of its own servers, so starting a server there would not help.
+    requiredPorts: (values.dryRun ? [] : ports)
+      .filter((port) => typeof port === "number")
+      .filter((port) => name !== "app" || !ownPorts.includes(String(port))),
     writable: [...allowWrite, ...(values.write ? [findRunFolder(positionals[0], { cwd, out: values.out! })] : [])],
     protected: listProjectFolders(cwd).filter((folder) => !allowWrite.some((path) => isWithin(folder, path))),
     outFolder,

@@ -44,6 +44,13 @@ function describeCause(fault: StagedFault, { after, kind, refusal, outcome }: Fa
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
 }
 
+/** A follow-up job has its own options. It can use up its attempts during the refusals, although its origin would outlast them. */
+function hasLastingRetries({ timeline = [] }: FailedStep, plan: AppPlan): boolean {
+  const [first, second] = timeline.filter(({ fault }) => fault);
+  const hasEndedEarly = second !== undefined && timeline.at(-1)!.atMs - first!.atMs < MIN_OUTAGE_MS;
+  return (findRetrySpanMs(plan) ?? 0) >= MIN_OUTAGE_MS && !hasEndedEarly;
+}
+
 function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library = ""): string | undefined {
   const { outcome, affected = [], kind } = step;
   const isMissing = outcome === "lost" || outcome === "half-done";
@@ -55,8 +62,7 @@ function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library 
   if (ofCalls) return ofCalls;
   if (fault !== "worker-kill" && isMissing && listAffectedCalls(step).length === 0 && step.differences?.length)
     return undefined;
-  if (fault !== "worker-kill" && isMissing)
-    return adviseOnFailedCall(step, library, (findRetrySpanMs(plan) ?? 0) >= MIN_OUTAGE_MS);
+  if (fault !== "worker-kill" && isMissing) return adviseOnFailedCall(step, library, hasLastingRetries(step, plan));
   const isOfData = kind !== undefined || affected.every((subject) => subject.startsWith("the write"));
   const ofSteps = isMissing && !isOfData ? adviseOnCrash(step, library) : undefined;
   const general = ofSteps ?? suggestFix(isOfData || isMissing ? step : { ...step, affected: [] }, library);

@@ -5,7 +5,7 @@ import { measureSlowdown } from "../clock.ts";
 import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
-import { readKnownJobs } from "../queues/known-jobs.ts";
+import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
 import { QueuedJob, takeSnapshot } from "../queues/queued-job.ts";
 import { queueWith } from "../queues/queues.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
@@ -23,6 +23,8 @@ const LOCK_RETRY_WAIT_MS = 1_200;
 /** When a second worker keeps retrying a job's lock, the test waits for at most this many retries. */
 const MAX_LOCK_RETRIES = 40;
 const POLL_INTERVAL_MS = 5;
+/** A poll that took longer has waited for a CPU, as the workers may have. */
+const MAX_IDLE_PER_POLL_MS = 15;
 
 /** The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling lock expiry. */
 export interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
@@ -207,15 +209,18 @@ export class JobDeliveryController implements JobDelivery {
 
   /** Waits until the worker has sent an expected command. Waiting for idleness is not enough, because on a busy machine a worker can look idle in mid-job. */
   private async awaitStep(hasCome: () => boolean): Promise<void> {
-    const { processes, backgroundWindowMs } = this.parts;
-    for (
-      let idleForMs = 0;
-      this.recordedJob?.lastStep && !hasCome() && idleForMs < backgroundWindowMs;
-      await this.sleep(POLL_INTERVAL_MS)
-    ) {
+    const { processes, data, backgroundWindowMs } = this.parts;
+    const { lastStep, facts } = this.recordedJob ?? {};
+    let idleForMs = 0;
+    while (lastStep && !hasCome() && idleForMs < backgroundWindowMs) {
+      const fromMs = performance.now();
+      await this.sleep(POLL_INTERVAL_MS);
       if (!(await processes.isIdle())) continue;
-      idleForMs += POLL_INTERVAL_MS;
+      // A job that its queue lists as completed has skipped that step.
+      const jobs = idleForMs > facts!.idleMs! ? await readKnownJobs(data, new Map()) : [];
+      if (jobs.length > 0 && !jobs.some(isOpen)) return;
       await this.completion.hurryFollowUps();
+      idleForMs += Math.min(performance.now() - fromMs, MAX_IDLE_PER_POLL_MS);
     }
   }
 
