@@ -4,7 +4,7 @@ import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { KeyLifetime } from "../../history/keys.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
-import { formatCommand, observation } from "./checker.ts";
+import { formatCommand, observation, provenCause } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
@@ -21,9 +21,29 @@ export function listReleaseCommands(round: LockRound, { key, execution }: LockHo
     .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker);
 }
 
+/** Finds the same process's previous hold of this lock, if its release freed the key but returned only after this acquire had begun. */
+function findUnfinishedRelease(round: LockRound, hold: LockHold): LockHold | undefined {
+  const askedNs = hold.acquire.invoke?.atNs ?? hold.startNs;
+  return round
+    .holdsNamed(hold.key)
+    .find(
+      (other) =>
+        other.execution.worker === hold.execution.worker &&
+        other.endNs <= askedNs &&
+        round.decidingKeyOf(other)?.end?.how === "deleted" &&
+        other.execution.releases.some(({ end }) => end !== undefined && end.atNs > askedNs),
+    );
+}
+
 export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, entry: KeyLifetime): Diagnosis {
   const sent = listReleaseCommands(round, hold);
   const last = sent.at(-1);
+  const previous = findUnfinishedRelease(round, hold);
+  if (previous)
+    return provenCause(
+      `Job ${hold.execution.job} requested the lock while job ${previous.execution.job} of the same process was still releasing it. Its own release then ${last ? "did not delete" : "sent no command for"} the key.`,
+      "Keep all state of an acquisition, such as its token or a flag, in a local variable, not in an object that jobs share.",
+    );
   if (!last)
     return observation(
       `${findJobError(hold) ? "The job had thrown an error. " : ""}During the release call, no command for the key reached Redis.`,
