@@ -7,7 +7,7 @@ import { search } from "../fixtures/converge/search-fixture.ts";
 import { folderForTest } from "../support/run-harness.ts";
 
 async function expectRules(fixture, decoy, plan) {
-  const { causes, crdt } = await search(fixture, { decoy, file: join(folderForTest(), "log") }, plan);
+  const { causes, crdt } = await search(fixture, decoy && { decoy, file: join(folderForTest(), "log") }, plan);
   const rules = causes.map((failure) => {
     const { cause, fix } = diagnose(failure, crdt.regionIds) ?? {};
     const passes = failure.contrast && `passes without ${failure.contrast.event}`;
