@@ -26,7 +26,7 @@ import {
   saturationThroughCall,
 } from "./lock.ts";
 import { modelScripts } from "./model.ts";
-import { ownLock } from "./own-lock.ts";
+import { ownLock, sandboxedLock } from "./own-lock.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
@@ -63,6 +63,7 @@ export const benchmarks: readonly Benchmark[] = [
   checks,
   simulation,
   ownLock,
+  sandboxedLock,
   exampleSearches,
   simulations,
   postgres,
