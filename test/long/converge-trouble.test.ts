@@ -144,8 +144,8 @@ describe("harness converge with a faulty CRDT adapter", () => {
     const journal = join(folder, "journal.ndjson");
     const types = ["--crdt", "row-lww", "--crdt", `${fixture("bad-counter.mjs")}(fault=aborts)`];
     const limits = ["--seed", "7", "--ops", "30", "--schedules", "20", "--threads", "1"];
-    const { signal } = await harness("converge", ...types, ...limits, "--journal", journal);
-    expect(signal).toBe("SIGKILL");
+    const { exitCode } = await harness("converge", ...types, ...limits, "--journal", journal);
+    expect(exitCode).toBe(137);
     const lines = readFileSync(journal, "utf8").trimEnd().split("\n");
     const last = JSON.parse(lines.at(-1)!);
     const schedule = lines.map((line) => JSON.parse(line)).findLast((line) => "schedule" in line);
