@@ -9,7 +9,11 @@ import { defaultFaultsSection } from "./default-faults.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
-const USUAL_TARGETS = { network: ["client", "link", "node"], redis: ["node"], worker: ["worker"] } as const;
+const USUAL_TARGETS: Record<string, string[]> = {
+  network: ["client", "link", "node"],
+  redis: ["node"],
+  worker: ["worker"],
+};
 
 export function faultsPage(): string {
   return page(
