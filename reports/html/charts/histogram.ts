@@ -88,7 +88,7 @@ function draw(
     return html`<line class="axis" x1="${lastX}" x2="${lastX}" y1="${plot.bottom}" y2="${plot.bottom + 4}"/><text class="tick" x="${lastX}" y="${plot.bottom + 18}" text-anchor="middle">${text}</text>`;
   });
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>`;
-  const titles = html`<text class="label" x="0" y="10">Share of calls</text><text class="label" x="${(plot.left + plot.right) / 2}" y="${HEIGHT - 4}" text-anchor="middle">Latency (log scale)</text>`;
+  const titles = html`<text class="label" x="0" y="12">Share of calls</text><text class="label" x="${(plot.left + plot.right) / 2}" y="${HEIGHT - 4}" text-anchor="middle">Latency (log scale)</text>`;
   const middles = xs.slice(1).map((right, bin) => (xs[bin]! + right) / 2);
   return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}${titles}`, middles);
 }
