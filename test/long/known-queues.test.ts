@@ -53,6 +53,11 @@ test.each([
   expect(exitCode, text).toBe(0);
 });
 
+test("two jobs that each open a digest before either is sent fail", async () => {
+  const { rows, text } = await run("racingDigest", "second-job");
+  expect(rows, text).toEqual(["failed: wrong result"]);
+});
+
 test("a follow-up job without a backoff is advised to get one, although its origin has one", async () => {
   const { rows, text } = await run("defers", "provider-error");
   expect(rows, text).toEqual(["failed: lost"]);

@@ -124,7 +124,7 @@ function describeTestedSituation(
     return `One worker skipped ${job}, and the worker that was running it died. That`;
   if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
   if (mode === "consecutive-jobs") return "After the first job, a different job";
-  if (mode === "overlapping-jobs") return "When two different jobs overlapped, they";
+  if (mode.startsWith("overlapping")) return "When two different jobs overlapped, they";
   if (mode === "jobs-in-one-worker") return "When one worker ran two jobs concurrently, they";
   if (mode === "overtaken" && scenario === JOB_PAIR_SCENARIO)
     return "When it ran before its producer had finished, the job";

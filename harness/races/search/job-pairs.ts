@@ -1,6 +1,6 @@
 // Tests two different jobs: one after the other, and the second at each step of the first and of its producer.
 import { listJobCommands } from "../../service/queues/job-commands.ts";
-import { PAUSE, PRODUCER } from "../../service/scenario/trial.ts";
+import { type Mode, PAUSE, PRODUCER } from "../../service/scenario/trial.ts";
 import { listJobRequestRaces } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { ActionProfile, Command, Profiler } from "./profiler.ts";
@@ -35,6 +35,8 @@ function doesWork(first: ActionProfile, second: ActionProfile | undefined): bool
 export class JobPairTester {
   private readonly outcome: JobPairOutcome;
   private hasFailed = false;
+  /** Whether a pause has fallen in a follow-up job, as all later ones would. */
+  private hasPausedFollowUp = false;
   /** The pauses that keep a worker from taking a second job. Those at a Redis command may only block the connection that its queue shares. */
   private blockingPauses: "none" | "at Redis" | "all" = "none";
 
@@ -59,7 +61,7 @@ export class JobPairTester {
       this.outcome.obstacle = SECOND_JOB_WITHOUT_EFFECT;
       return early;
     }
-    const pauseAt = (mode: "overlapping-jobs" | "jobs-in-one-worker", points: readonly Command[], isInside?: true) =>
+    const pauseAt = (mode: Mode, points: readonly Command[], isInside?: true) =>
       sampleRepeats(points).map(({ at }) =>
         makeTask(profiler, "faults", mode, actions, [{ name: PAUSE, at, ms: 0, ...(isInside && { isInside }) }]),
       );
@@ -81,6 +83,7 @@ export class JobPairTester {
       ...pauseAt("overlapping-jobs", ofJob.length > 0 ? ofJob : steps),
       ...pauseAt("overlapping-jobs", steps.filter(canPauseBeforeCommit), true),
       ...pauseAt("overlapping-jobs", beforeJob),
+      ...pauseAt("overlapping-before-follow-ups", timing.job!.hasDelayedFollowUp ? steps.slice(1) : []),
       ...pauseAt(
         "jobs-in-one-worker",
         steps.filter(({ words }) => !words),
@@ -96,6 +99,7 @@ export class JobPairTester {
   /** After one finding, the remaining pauses would only show it again. */
   isRedundant(task: SearchTask): boolean {
     const isBlocked = this.blockingPauses === "all" || (this.blockingPauses === "at Redis" && pausesRedis(task));
+    if (task.trial.mode === "overlapping-before-follow-ups" && this.hasPausedFollowUp) return true;
     return this.hasFailed || (task.trial.mode === "jobs-in-one-worker" && isBlocked);
   }
 
@@ -103,6 +107,7 @@ export class JobPairTester {
     const { mode } = task.trial;
     const { isSecondQueued, isSecondTaken = false } = run.outcome?.overlap ?? {};
     const wasPaused = run.struck.length > 0;
+    this.hasPausedFollowUp ||= run.outcome?.overlap?.followUps === "paused";
     // Equal calls with one key may be one piece of work, such as creating a customer, or the key may be too coarse. Only the author knows.
     if (mode === "consecutive-jobs")
       this.outcome.sharedCalls = run.outcome?.deduplicatedCalls?.filter(

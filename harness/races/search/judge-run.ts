@@ -145,8 +145,13 @@ function listQueuedOrders(profiler: Profiler, { trial, faults }: Schedule, outco
     ...(hasProducer && (isSecondQueued || !hasCalled) ? (["queued-together"] as const) : []),
     ...(timing.job?.library && isSecondQueued ? (["before-follow-ups"] as const) : []),
   ];
-  return modes.flatMap((mode) => [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode, actions })));
+  return modes.flatMap((mode) => listBothOrders(mode, trial));
 }
+
+const listBothOrders = (mode: SequentialRequestOrder["mode"], trial: ScenarioTrial): SequentialRequestOrder[] =>
+  [trial.actions, trial.actions.toReversed()].map((actions) => ({ mode, actions }));
+
+const ranFollowUpsLast = ({ overlap }: Outcome): boolean => overlap?.followUps === "last";
 
 /** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */
 export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
@@ -205,9 +210,18 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
     const refusals =
       hasBackground && !overlapsJobs(trial) && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
+    baselines = await gather(orders, warm ? "one more" : 3);
+    // On a busy machine, a baseline's follow-up job may begin early. Every order then counts.
+    const hasSameOrder = baselines.every(({ outcomes }) => outcomes.every(ranFollowUpsLast));
+    const queued = overlapsJobs(trial) ? listQueuedOrders(profiler, schedule, outcome) : [];
+    const others = !ranFollowUpsLast(outcome)
+      ? queued
+      : hasSameOrder
+        ? []
+        : [...queued, ...listBothOrders("serial", trial)];
     baselines = [
-      ...(await gather(orders, warm ? "one more" : 3)),
-      ...(await gather(overlapsJobs(trial) ? listQueuedOrders(profiler, schedule, outcome) : [], 2)),
+      ...baselines,
+      ...(await gather(others, 2)),
       // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise their background work may itself have raced.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];
@@ -219,9 +233,12 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
 async function listAcceptableSequentialOrders(
   profiler: Profiler,
   trial: ScenarioTrial,
-  { answers }: Outcome,
+  outcome: Outcome,
 ): Promise<SequentialRequestOrder[]> {
   const { actions } = trial;
+  const { answers } = outcome;
+  // A follow-up job that began after both jobs cannot explain what either of them saw.
+  if (ranFollowUpsLast(outcome)) return listBothOrders("before-follow-ups", trial);
   if (testsClientRetry(trial)) {
     const twice = await profiler.findBaselines({ mode: "serial", actions: [...actions, ...actions] }, 2);
     return listAllowedRetryExecutions(answers, countSuccesses(answers, twice));

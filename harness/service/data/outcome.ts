@@ -72,6 +72,8 @@ export interface JobOverlap {
   isSecondTaken: boolean;
   /** Whether a job may still have been waiting when the run ended. */
   mayHaveOpenJob: boolean;
+  /** Whether the pause was in a follow-up job, one began before both jobs had ended, or all came last. Only some modes observe this. */
+  followUps?: "paused" | "overlapped" | "last" | undefined;
 }
 
 /** Describes a job that an action enqueued, and that a worker dequeued. */
@@ -90,6 +92,8 @@ export interface DequeuedJob {
   lastEffectMs: number;
   /** How long the workers must be idle for this job to count as finished. Set only for jobs that Holdfast enqueues through `--start` or `--bullmq`. */
   idleMs?: number | undefined;
+  /** Whether the job adds a follow-up job that waits for a short delay or a poll. */
+  hasDelayedFollowUp?: boolean | undefined;
   /** Set if control runs have classified the columns of the job's row. Otherwise its whole table counts as the queue's. */
   row?: JobRowColumns | undefined;
 }

@@ -240,7 +240,8 @@ export class JobDeliveryController implements JobDelivery {
     if (recordedJob) {
       const answer = await this.deliver({ start, answerMs: 0, backgroundMs: 0, job: recordedJob.facts });
       await this.completion.wait(recordedJob.facts, recordedJob.facts.idleMs!);
-      return { answer, answeredMs: this.takenMs, job: { ...recordedJob.facts, lastEffectMs: effects.lastMs } };
+      const learned = { lastEffectMs: effects.lastMs, hasDelayedFollowUp: this.completion.hasDelayedFollowUp };
+      return { answer, answeredMs: this.takenMs, job: { ...recordedJob.facts, ...learned } };
     }
     const { answer, added } = await this.enqueue(start);
     const answeredMs = traffic.nowMs();

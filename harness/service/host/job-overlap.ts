@@ -9,14 +9,14 @@ import { hasRole } from "../queues/queues.ts";
 import type { TimedAction } from "../scenario/testbed.ts";
 import type { Mode } from "../scenario/trial.ts";
 import type { JobDeliveryController, JobDeliveryDependencies } from "./deliveries.ts";
+import { FollowUpOrder } from "./follow-up-order.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 
 /** How long the second job is offered. A global limit, or a worker that is busy, may rightly keep it waiting. */
 const OFFER_MS = { second: 2_000, first: 300 };
 /** Added to a producer's usual duration, after which it is assumed to wait for the paused job. */
 const PRODUCER_MARGIN_MS = 1_000;
-
-const SECOND_JOB_TIMEOUT_MS = 30_000;
+const POLL_INTERVAL_MS = 10;
 
 export class JobOverlapper {
   private readonly parts: TestbedDependencies;
@@ -40,10 +40,13 @@ export class JobOverlapper {
     const overlap: JobOverlap = { isSecondQueued: true, isSecondTaken: false, mayHaveOpenJob: true };
     const isBacklog = mode === "jobs-in-one-worker" && traffic.faults.length === 0;
     const waitsForSecond = isBacklog || mode === "queued-together" || mode === "before-follow-ups";
+    const order = mode.endsWith("before-follow-ups") ? new FollowUpOrder(this.parts) : undefined;
     if (isBacklog) await this.timeOutReads();
     let answers: Answer[] = [];
     await testbed.withFaults(async () => {
-      const adding = await this.startFirst(first, waitsForSecond);
+      const adding = await this.startFirst(first, waitsForSecond, order);
+      if (waitsForSecond && !isBacklog) await this.finishTaking();
+      await order?.notePause();
       const pause = traffic.log.pauses.shift();
       traffic.endFaults();
       // This test is about the order of commands, so the paused job's locks must not expire.
@@ -53,6 +56,7 @@ export class JobOverlapper {
       const answerMs = second.answerMs + PRODUCER_MARGIN_MS * measureSlowdown();
       if ((await testbed.waitForRival(addingSecond, { answerMs, backgroundMs: 0 })) === "finished") {
         const added = (await readAdded()).narrowTo(job.sources);
+        await order?.noteProducer();
         const worker = mode === "jobs-in-one-worker" ? "first" : "second";
         const offerMs = OFFER_MS[worker] * measureSlowdown() + 3 * job.waitedMs;
         const sentBefore = traffic.log.commands.length;
@@ -64,8 +68,8 @@ export class JobOverlapper {
           overlap.isSecondQueued && (await deliveries.offer(added, worker, offerMs, { label: "job 2" })).length > 0;
         overlap.isSecondTaken = isTaken && (pause !== undefined || !deliveries.hasSentLastStep(0));
         if (mode === "overlapping-jobs") await deliveries.freeWorkers();
-        if (isTaken)
-          await (mode === "before-follow-ups" ? this.awaitOneRunningJob() : this.awaitSecond(second, sentBefore));
+        if (isTaken && mode === "before-follow-ups") await order!.awaitOrigins(1);
+        else if (isTaken) await this.awaitSecond(second, sentBefore, order);
         traffic.lane = undefined;
       }
       const seemsBusy = deliveries.completion.trackWorker(deliveries.recordedJob!.job);
@@ -74,6 +78,7 @@ export class JobOverlapper {
       pause?.release();
       traffic.gate.open();
       answers = await Promise.all([adding.answer, addingSecond]);
+      overlap.followUps = await order?.conclude();
       await deliveries.completion.wait(job, job.idleMs! + job.waitedMs, seemsBusy);
       await deliveries.awaitLockRetries();
       overlap.mayHaveOpenJob = await this.mayHaveOpenJob(job);
@@ -89,8 +94,29 @@ export class JobOverlapper {
     await processes.waitUntilIdle();
   }
 
+  /** A BullMQ worker pops a marker before it takes its job. If it were held in between, another worker could run both jobs concurrently. */
+  private async finishTaking(): Promise<void> {
+    const { traffic, processes, data, signal } = this.parts;
+    const workers = processes.listWorkerNames("first");
+    for (const endMs = performance.now() + OFFER_MS.second * measureSlowdown(); performance.now() < endMs; ) {
+      const passNext = traffic.gate.findNext(workers);
+      const jobs = await readKnownJobs(data, new Map());
+      if (jobs.some(isRunning)) break;
+      if (!jobs.some(({ state }) => state === "ready")) return;
+      passNext?.();
+      await sleep(POLL_INTERVAL_MS, undefined, { signal });
+    }
+    // Taking a job sets the marker again. The other workers must pop it, or the second job could not be told by its own.
+    traffic.gate.open(processes.listWorkerNames("any").filter((name) => !workers.includes(name)));
+    await processes.waitUntilIdle();
+  }
+
   /** Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and not begun */
-  private async startFirst(first: TimedAction, staysHeld: boolean): Promise<{ answer: Promise<Answer> }> {
+  private async startFirst(
+    first: TimedAction,
+    staysHeld: boolean,
+    order?: FollowUpOrder,
+  ): Promise<{ answer: Promise<Answer> }> {
     const { testbed, deliveries } = this;
     const { pauses } = this.parts.traffic.log;
     const paused = testbed.nextPause();
@@ -99,6 +125,7 @@ export class JobOverlapper {
     const answer = first.start();
     await Promise.race([answer, paused]);
     if (pauses.length > 0) return { answer };
+    await order?.noteProducer();
     const isTaken = await deliveries.offerKnown(await readAdded(), first.job!, "first", staysHeld);
     if (!isTaken || staysHeld) return { answer };
     await deliveries.freeWorkers();
@@ -107,19 +134,13 @@ export class JobOverlapper {
     return { answer };
   }
 
-  /** Waits until the second job has ended, or waits for something that the first one holds. */
-  private async awaitSecond({ backgroundMs }: TimedAction, sentBefore: number): Promise<void> {
+  /** Waits until the second job has ended, or waits for something that the first one holds. @param order excludes its follow-up jobs */
+  private async awaitSecond({ backgroundMs }: TimedAction, sentBefore: number, order?: FollowUpOrder): Promise<void> {
     const { testbed, deliveries } = this;
-    const running = deliveries.awaitLastStep(sentBefore).then(() => testbed.waitForBackgroundWork(backgroundMs));
+    const running =
+      order?.awaitOrigins(1) ??
+      deliveries.awaitLastStep(sentBefore).then(() => testbed.waitForBackgroundWork(backgroundMs));
     await testbed.waitForRival(running, { answerMs: backgroundMs, backgroundMs });
-  }
-
-  /** Waits until a known queue lists only the held first job as running. */
-  private async awaitOneRunningJob(): Promise<void> {
-    const { data, signal } = this.parts;
-    const endMs = performance.now() + SECOND_JOB_TIMEOUT_MS;
-    while ((await readKnownJobs(data, new Map())).filter(isRunning).length > 1 && performance.now() < endMs)
-      await sleep(10, undefined, { signal });
   }
 
   /** False only if the queue shows that no job waits, now or for a later time. */

@@ -29,7 +29,7 @@ const POLL_INTERVAL_MS = 10;
 export class JobCompletionDetector {
   private readonly parts: TestbedDependencies;
   /** Whether the first job added a follow-up job that had to wait for a short delay or a poll. Undefined until that job has ended. */
-  private hasDelayedFollowUp: boolean | undefined;
+  hasDelayedFollowUp: boolean | undefined;
   /** The queues in PostgreSQL from which the workers have taken a follow-up job. */
   private readonly polledQueues = new Set<string>();
 

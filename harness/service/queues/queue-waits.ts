@@ -67,9 +67,14 @@ export class QueueWaits {
     if (delayed.length === 0 || skipMs < MIN_SKIP_MS || isBusy || !delayed.every(isAwaited) || dependsOnTime(now))
       return 0;
     for (const job of delayed) await job.setDueAt(data, job.dueAtMs - skipMs);
-    // BullMQ looks for due jobs when its blocking read times out.
-    if (!traffic.mayBlockForever) await data.unblockClients();
-    this.pollNow();
+    await this.lookForDueJobs();
     return skipMs;
+  }
+
+  /** Makes the workers notice that a delayed job has an earlier time. */
+  async lookForDueJobs(): Promise<void> {
+    // BullMQ looks for due jobs when its blocking read times out.
+    if (!this.traffic.mayBlockForever) await this.data.unblockClients();
+    this.pollNow();
   }
 }

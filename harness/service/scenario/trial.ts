@@ -31,6 +31,8 @@ const TRIAL_MODES = {
   "consecutive-jobs": "consecutive-jobs",
   /** A second worker runs a different job while the first job or its producer is paused. */
   "overlapping-jobs": "overlapping-jobs",
+  /** The same, but the first job continues before the second's delayed follow-up job begins. */
+  "overlapping-before-follow-ups": "overlapping-before-follow-ups",
   /** The worker whose job is paused gets a different job, if it takes several at a time. */
   "jobs-in-one-worker": "jobs-in-one-worker",
   /** Two jobs are added before either does anything, and then run sequentially. */
@@ -111,7 +113,7 @@ export const testsClientRetry = ({ mode }: ScenarioTrial): boolean => mode === "
 export const isRedelivered = ({ mode }: Pick<ScenarioTrial, "mode">): boolean => mode.startsWith("redelivered");
 
 export const overlapsJobs = ({ mode }: Pick<ScenarioTrial, "mode">): boolean =>
-  mode === "overlapping-jobs" ||
+  mode.startsWith("overlapping") ||
   mode === "jobs-in-one-worker" ||
   mode === "queued-together" ||
   mode === "before-follow-ups";
