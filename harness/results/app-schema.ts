@@ -99,6 +99,8 @@ const crashStepSchema = z.object({
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
   /** How long the job remained stored while replacement workers ran uninterrupted, or how long a call waited for a reply, by the workers' clock. */
   waitedMs: z.number().optional(),
+  /** The replacement worker's last commands before a repeated side effect. Only stored results have it. */
+  redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
   /** Why the outcome does not fail the run: `--guarantee` allows it, the gap is inside the queue library, or the worker could not know that its call had arrived. */

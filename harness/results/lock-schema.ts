@@ -228,6 +228,8 @@ const armSchema = armFiguresSchema.extend({
   givenTtlMs: z.number().nullable().optional(),
   /** Whether the lock sent a wall-clock timestamp in any Redis command. Absent if commands were not traced. */
   sendsTimeOfDay: z.boolean().optional(),
+  /** True if `--rate max` measured a callback-style lock through a wrapper. Only stored results have it. */
+  isWrapped: z.boolean().optional(),
   rounds: z.array(roundFiguresSchema),
   /** The bucket width of the time series, in ms. */
   seriesStepMs: z.number(),
