@@ -12,7 +12,9 @@ import {
   WORKER_TEST,
 } from "./package.ts";
 
-const projects = await Promise.all([REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map(unpackThoseWith));
+const projects = await Promise.all(
+  [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder)),
+);
 const [withRedelivery, withCrashSteps, withBenchmarks, withWorkerTest] = projects;
 afterAll(() => {
   for (const { cwd } of projects.flat()) rmSync(cwd, { recursive: true, force: true });

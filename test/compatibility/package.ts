@@ -134,9 +134,12 @@ export const differingRows = (message: string): string | undefined =>
   message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ");
 
 /** Unpacks each release whose archive contains `folder`. The caller must remove the projects. */
-export async function unpackThoseWith(folder: string): Promise<{ release: string; cwd: string }[]> {
+export async function unpackThoseWith(
+  folder: string,
+  isWanted = (_: string) => true,
+): Promise<{ release: string; cwd: string }[]> {
   const projects = [];
-  for (const release of releases) {
+  for (const release of releases.filter(isWanted)) {
     const { stdout } = await execa("tar", ["-tzf", join(RELEASES, `${release}.tar.gz`)], { lines: true });
     if (stdout.includes(`./${folder}/`)) projects.push({ release, cwd: await unpack(release) });
   }

@@ -1,9 +1,21 @@
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith, variablesOf } from "./package.ts";
+import {
+  failuresOfTests,
+  LATEST_RELEASE,
+  openCommand,
+  REPLICAS,
+  thisPackage,
+  unpackThoseWith,
+  variablesOf,
+} from "./package.ts";
 
-const projects = await unpackThoseWith(REPLICAS);
+/** The first and the last release with these files, and one with further applications. test/long replays the others. */
+const GATE_RELEASES = ["763a7a41", "68fa4424", LATEST_RELEASE];
+const isHeavy = process.env.HOLDFAST_TEST_PART === "heavy";
+
+const projects = await unpackThoseWith(REPLICAS, (release) => isHeavy !== GATE_RELEASES.includes(release));
 afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
