@@ -184,7 +184,7 @@ describe("comparing the tail latency of two stored runs", () => {
   test("if only one compared run has benchmarks, tail latency comes from the job rounds, and throughput is not tested", () => {
     const result = judge({ calls: 80 }, { ...benchmark, keptShare: 0.1, tailEvery: 10, tailSleepMs: 30 });
     expect(regressed(result)).toEqual(["acquire.p95"]);
-    expect(result.leftOut.join()).toContain("peak throughput (measured differently");
+    expect(result.leftOut.join()).toContain("peak throughput (only one run warmed up");
   });
 });
 
