@@ -19,7 +19,7 @@ import { splitBatch } from "../../service/providers/batches.ts";
 import { isMail } from "../../service/providers/calls.ts";
 import { rejectKnownKey, remembersKey } from "../../service/providers/idempotency-keys.ts";
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
-import type { KnownJob } from "../../service/queues/known-job.ts";
+import { type KnownJob, POSTPONED_BY_MS } from "../../service/queues/known-job.ts";
 import { listKnownJobs, readKnownJobs } from "../../service/queues/known-jobs.ts";
 import { diffFields } from "./fields.ts";
 import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
@@ -28,8 +28,6 @@ import type { JobSummary } from "./source/source.ts";
 import { JobTimeline, PROVIDER } from "./timeline.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
-/** A delay that no clock jump reaches. */
-const POSTPONED_BY_MS = 30 * 86_400_000;
 /** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
 const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
 

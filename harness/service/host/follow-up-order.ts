@@ -1,14 +1,11 @@
 // Postpones delayed follow-up jobs until two jobs have both ended, and observes whether that order was kept.
 import { setTimeout as sleep } from "node:timers/promises";
 import type { JobOverlap } from "../data/outcome.ts";
-import type { KnownJob } from "../queues/known-job.ts";
+import { identifyJob, type KnownJob, POSTPONED_BY_MS } from "../queues/known-job.ts";
 import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 
 const JOB_TIMEOUT_MS = 30_000;
-const POSTPONED_BY_MS = 86_400_000;
-
-const identify = ({ queue, id }: KnownJob): string => `${queue} ${id}`;
 
 export class FollowUpOrder {
   private readonly parts: TestbedDependencies;
@@ -35,7 +32,7 @@ export class FollowUpOrder {
 
   /** Waits until at most `count` of the producers' jobs are ready or running. Resolves with all jobs. */
   async awaitOrigins(count: number): Promise<KnownJob[]> {
-    const isActive = (job: KnownJob) => this.isOrigin.get(identify(job)) && isOpen(job) && job.state !== "delayed";
+    const isActive = (job: KnownJob) => this.isOrigin.get(identifyJob(job)) && isOpen(job) && job.state !== "delayed";
     for (
       const endMs = performance.now() + JOB_TIMEOUT_MS;
       ;
@@ -55,20 +52,20 @@ export class FollowUpOrder {
     for (const job of this.postponed.values()) await job.setDueAt(data, job.dueAtMs);
     await waits.lookForDueJobs();
     if (this.isFollowUpPaused) return "paused";
-    const hasOpenOrigin = jobs.some((job) => this.isOrigin.get(identify(job)) && isOpen(job));
+    const hasOpenOrigin = jobs.some((job) => this.isOrigin.get(identifyJob(job)) && isOpen(job));
     return hasOpenOrigin || this.hasFollowUpBegun(jobs) ? "overlapped" : "last";
   }
 
   private hasFollowUpBegun(jobs: readonly KnownJob[]): boolean {
-    const delayed = jobs.filter(({ state }) => state === "delayed").map(identify);
+    const delayed = jobs.filter(({ state }) => state === "delayed").map(identifyJob);
     return [...this.isOrigin].some(([id, isOrigin]) => !isOrigin && !delayed.includes(id));
   }
 
   private async read(isOrigin: boolean): Promise<KnownJob[]> {
     const jobs = await readKnownJobs(this.parts.data, new Map());
-    for (const id of jobs.map(identify)) if (!this.isOrigin.has(id)) this.isOrigin.set(id, isOrigin);
+    for (const id of jobs.map(identifyJob)) if (!this.isOrigin.has(id)) this.isOrigin.set(id, isOrigin);
     for (const job of jobs) {
-      const id = identify(job);
+      const id = identifyJob(job);
       if (this.hasConcluded || job.state !== "delayed" || this.isOrigin.get(id) || this.postponed.has(id)) continue;
       this.postponed.set(id, job);
       this.postponing = this.postponing.then(() => job.setDueAt(this.parts.data, job.dueAtMs + POSTPONED_BY_MS));

@@ -6,7 +6,7 @@ import type { DequeuedJob } from "../data/outcome.ts";
 import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
 import { isQueueCommand } from "./job-commands.ts";
-import type { KnownJob } from "./known-job.ts";
+import { identifyJob, type KnownJob } from "./known-job.ts";
 import {
   isAboutToRun,
   isBrieflyDelayed,
@@ -127,17 +127,16 @@ export class JobCompletionDetector {
   private trackFollowUps(): () => Promise<{ open: KnownJob[]; jobs: KnownJob[] }> {
     const { data, waits } = this.parts;
     const awaited = new Set<string>();
-    const identify = ({ queue, id }: KnownJob) => `${queue} ${id}`;
     return async () => {
       const now = await readQueueData(data, new Map());
       const jobs = listKnownJobs(now);
       for (const job of jobs)
         if (isBrieflyDelayed(job, now.timeMs) || (job.state === "ready" && this.polledQueues.has(job.queue)))
-          awaited.add(identify(job));
+          awaited.add(identifyJob(job));
       waits.offerReadyJobs(now);
       await waits.skipDelay(now);
       const open = jobs.filter(
-        (job) => awaited.has(identify(job)) && (isRunning(job) || isAboutToRun(job, now.timeMs)),
+        (job) => awaited.has(identifyJob(job)) && (isRunning(job) || isAboutToRun(job, now.timeMs)),
       );
       return { open, jobs };
     };

@@ -39,5 +39,11 @@ export interface KnownJob {
   markStalled?(data: Databases): Promise<void>;
 }
 
+/** A delay that no clock jump reaches. */
+export const POSTPONED_BY_MS = 30 * 86_400_000;
+
+/** Names a job across all queues. */
+export const identifyJob = ({ queue, id }: KnownJob): string => `${queue} ${id}`;
+
 /** Lists one library's jobs, without those of its own housekeeping. */
 export type JobReader = (data: QueueData) => KnownJob[];
