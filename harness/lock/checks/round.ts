@@ -211,7 +211,7 @@ export class LockRound {
 
   /**
    * True if the holder attempted a renewal. Some locks release as soon as the lease ends, so a command sent at expiry counts as a
-   * renewal only if a separate release followed.
+   * renewal only if a separate release followed, and if the holder did not delete the key with it.
    */
   private triesToRenew(hold: LockHold): boolean {
     // A write with NX cannot extend a key.
@@ -219,6 +219,8 @@ export class LockRound {
     if (!first) return false;
     const [key] = this.keysOf(hold);
     if (!key || this.timeOf(first) < key.endNs - SAME_CALL_NS) return true;
+    const isReleased = key.end?.how === "deleted" && key.end.by?.worker === hold.execution.worker;
+    if (isReleased && key.endNs <= hold.endNs - SAME_CALL_NS) return false;
     const { invoke, end } = hold.execution.releases[0] ?? {};
     if (!invoke) return false;
     const release = {

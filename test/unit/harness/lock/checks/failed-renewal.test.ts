@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { renewalChecker } from "../../../../../harness/lock/checks/renewal.ts";
 import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
-import { command, event, execution, fault, ready, runOf } from "./hand-written.ts";
+import { command, event, execution, fault, hold, ready, runOf, script } from "./hand-written.ts";
 
 const hit = (id, name, atMs, forMs) => [
   fault(atMs - 1, "inject", { id, name, target: "client:1", params: { nth: 1 } }),
@@ -29,4 +29,12 @@ test.each([
   expect(renewalChecker.cases(analyzeLockRound(armRounds[0], plan)).map(({ tag }) => tag)).toEqual(
     classes.map((name) => `renewal: ${name}`),
   );
+});
+
+test.each([
+  ["PEXPIRE k1 1000", "auto"],
+  ["DEL k1", "none"],
+])("a script that runs %s during the job makes the lock's renewal %s", (text, renewal) => {
+  const { armRounds, plan } = runOf([ready(0, 1), ...hold(1, 10, 900), ...script(1, 110, "t1", "GET k1", text)]);
+  expect(analyzeLockRound(armRounds[0], plan).renewal).toBe(renewal);
 });
