@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "vitest";
 import { runApp as runFromCode } from "../../harness/api/runs.ts";
+import { freePort } from "../../harness/core/ports.ts";
 import { hasRedis } from "../needs-redis.ts";
 import { enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
 
@@ -79,4 +80,11 @@ test.for([
   [{}, "Or specify another check"],
 ] as const)("the library API rejects the invalid app options %j", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);
+});
+
+test.runIf(hasRedis).concurrent("a worker with a hard-coded port reaches Redis with --listen", async ({ expect }) => {
+  const port = await freePort("127.0.0.1");
+  const options = ["--listen", `${port}`, "--env", `REDIS_URL=redis://127.0.0.1:${port}`, "--workers", "1"];
+  const { result, why } = await runApp([...options, ...sent, "--start", `${enqueue} 3`, "--faults", "none"], worker);
+  expect(result?.jobs, why).toMatchObject({ done: 3, twice: 0 });
 });

@@ -166,7 +166,7 @@ test.concurrent("harness app reports both a duplicate job after a worker pause a
   const faults = ["--only-faults", "worker-stop,managed-failover(old=closed)"];
   const { classes, stderr, why } = await runApp([...sent, "--start", enqueue, "--workers", "2", ...faults], worker);
   expect(classes, why).toEqual(expect.arrayContaining(["worker stood still", "worker crashed"]));
-  expect(stderr.match(/Warning.{26}/g)).toEqual(["Warning: this run has no default "]);
+  expect(stderr).not.toContain("Warning");
 });
 
 test.concurrent("harness app reports a lost job if a killed worker acknowledged it before doing the work", async ({

@@ -128,7 +128,8 @@ export class ProxyCore {
   /** Opens a proxy port for a node. Resolves with the address that clients connect to. */
   async addNode(options: NodeOptions): Promise<ListenAddress> {
     const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands, unwrap } = options;
-    const key = source === undefined ? name : `${name} for ${source}`;
+    // A source may reach a node at several ports.
+    const key = source === undefined ? name : `${name} for ${source} at port ${listen?.port ?? 0}`;
     if (this.nodes.has(key)) throw new Error(`The proxy already has a node named ${key}`);
     const node: ProxiedNode = {
       name,
