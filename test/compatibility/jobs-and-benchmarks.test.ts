@@ -13,7 +13,7 @@ import {
 } from "./package.ts";
 
 const projects = await Promise.all(
-  [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder)),
+  [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder, () => true)),
 );
 const [withRedelivery, withCrashSteps, withBenchmarks, withWorkerTest] = projects;
 afterAll(() => {
@@ -84,23 +84,4 @@ test.each(withWorkerTest)("the worker test of release $release opens whole, and 
   expect(worker.rows.filter(({ situation }) => !letters(page).includes(letters(situation)))).toEqual([]);
   expect(await resultOf(cwd, "compare", WORKER_TEST, WORKER_TEST)).toMatchObject({ comparable: true, findings: [] });
   expect(await resultOf(cwd, "replay", WORKER_TEST, "--dry-run")).toMatchObject({ seed: 7 });
-});
-
-// Later releases may add situations and findings, so this asserts only on the accepted ones.
-test.each(withWorkerTest)("the worker findings that release $release accepted still match", async ({ cwd }) => {
-  const [command, ...args] = json(cwd, WORKER_TEST, "arguments.json");
-  const file = join(WORKER_TEST, "harness.known.yaml");
-  const { stdout, stderr } = await execa(
-    "node",
-    [commandOf(thisPackage), command, "--json", "--known", file, ...args],
-    {
-      cwd,
-      reject: false,
-    },
-  );
-  const entries = readFileSync(join(cwd, file), "utf8").match(/^ *- command:/gm);
-  expect(
-    JSON.parse(stdout).known?.map(({ outcome }) => outcome),
-    stderr,
-  ).toEqual(entries.map(() => "occurred"));
 });

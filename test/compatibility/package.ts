@@ -64,6 +64,14 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
   name.endsWith(".tar.gz") ? basename(name, ".tar.gz") : [],
 );
 
+/**
+ * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the oldest release and
+ * for two that together have every kind of file. test/long/released-programs.test.ts runs those of the other releases.
+ */
+const GATE_RELEASES = ["acc76cc", "763a7a41", LATEST_RELEASE];
+export const isLongTier = process.env.HOLDFAST_TEST_TIER === "long";
+export const runsProgramsOf = (release: string): boolean => isLongTier !== GATE_RELEASES.includes(release);
+
 /** Creates a temporary project with a release's stored files and the current package installed. The caller must remove it. */
 export async function unpack(release: string): Promise<string> {
   const project = mkdtempSync(join(tmpdir(), `holdfast-${release}-`));
@@ -71,6 +79,9 @@ export async function unpack(release: string): Promise<string> {
   linkPackage(thisPackage, project);
   return project;
 }
+
+export const unpackEach = (names: readonly string[]) =>
+  Promise.all(names.map(async (release) => ({ release, cwd: await unpack(release) })));
 
 export interface Ended {
   stdout: string;
@@ -100,12 +111,8 @@ export function openCommand(root: string, cwd: string, env = {}) {
   };
 }
 
-/**
- * The variables for the hundreds of short replays of a release's own programs, where a sandbox for each would take most of the time.
- * Two releases, which together have every kind of file, get the default, and show that the sandbox does not change a replay.
- */
-export const variablesOf = (release: string) =>
-  ["763a7a41", LATEST_RELEASE].includes(release) ? {} : { HARNESS_SANDBOX: "false" };
+/** The long tier has hundreds of short replays, where a sandbox for each would take most of the time. The gate uses the default. */
+export const variables = isLongTier ? { HARNESS_SANDBOX: "false" } : {};
 
 /** Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test that passed. */
 export async function failuresOfTests(cwd: string, files: readonly string[], env = {}) {
@@ -133,10 +140,10 @@ export async function failuresOfTests(cwd: string, files: readonly string[], env
 export const differingRows = (message: string): string | undefined =>
   message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ");
 
-/** Unpacks each release whose archive contains `folder`. The caller must remove the projects. */
+/** Unpacks each wanted release whose archive contains `folder`. The caller must remove the projects. */
 export async function unpackThoseWith(
   folder: string,
-  isWanted = (_: string) => true,
+  isWanted = runsProgramsOf,
 ): Promise<{ release: string; cwd: string }[]> {
   const projects = [];
   for (const release of releases.filter(isWanted)) {

@@ -1,27 +1,15 @@
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import {
-  failuresOfTests,
-  LATEST_RELEASE,
-  openCommand,
-  REPLICAS,
-  thisPackage,
-  unpackThoseWith,
-  variablesOf,
-} from "./package.ts";
+import { failuresOfTests, openCommand, REPLICAS, thisPackage, unpackThoseWith, variables } from "./package.ts";
 
-/** The first and the last release with these files, and one with further applications. test/long replays the others. */
-const GATE_RELEASES = ["763a7a41", "68fa4424", LATEST_RELEASE];
-const isHeavy = process.env.HOLDFAST_TEST_PART === "heavy";
-
-const projects = await unpackThoseWith(REPLICAS, (release) => isHeavy !== GATE_RELEASES.includes(release));
+const projects = await unpackThoseWith(REPLICAS);
 afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
 
-describe.each(projects)("defineReplicas results stored by release $release", ({ release, cwd }) => {
-  const command = openCommand(thisPackage, cwd, variablesOf(release));
+describe.each(projects)("defineReplicas results stored by release $release", ({ cwd }) => {
+  const command = openCommand(thisPackage, cwd, variables);
   afterAll(() => command.close());
   const names = readdirSync(join(cwd, REPLICAS));
   const storedOf = (name: string) =>
@@ -42,7 +30,7 @@ describe.each(projects)("defineReplicas results stored by release $release", ({ 
 
   test("the generated regression tests still fail with their original findings", async () => {
     const fileOf = (name: string) => `replicas-${name}.test.ts`;
-    const failures = await failuresOfTests(cwd, names.map(fileOf), variablesOf(release));
+    const failures = await failuresOfTests(cwd, names.map(fileOf), variables);
     for (const file of names.map(fileOf)) {
       // Each generated test is preceded by a comment that states its finding's expected result.
       const expected = [...readFileSync(join(cwd, file), "utf8").matchAll(/^\/\/ expected: (.*)/gm)];

@@ -54,7 +54,8 @@ const ROWS = {
   matrix: [`matrix ${LOCK} --scenario contention --dry-run`, `matrix ${LOCK} --scenario contention`],
   converge: [{ line: `${CONVERGE} --dry-run`, loads: false }, CONVERGE, `replay ${PLAN}`],
   compare: [`compare --run "${LOCK}" "${LOCK}" --dry-run`],
-  explore: [{ line: `explore ${LOCK} --schedules 1`, loads: "in memory" }, "explore count.sim.mjs --cores 1"],
+  // This lock cannot be simulated, so its search takes minutes on real processes. test/long/sandboxed-trials.test.ts runs it.
+  explore: [{ line: `explore ${LOCK} --dry-run`, loads: false }, "explore count.sim.mjs --cores 1"],
   app: [
     { line: `app ${SERVICE} --dry-run -- node server.mjs`, loads: false },
     `app ${SERVICE} -- node server.mjs`,

@@ -2,10 +2,10 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
-import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
 import { findGo } from "../support/interpreters.ts";
 import { fixture, home, runApp, sent } from "../support/run-app.ts";
 import { bin } from "../support/run-harness.ts";
+import { atLeastOnce, killAtEachStep, payments } from "./kill-steps.ts";
 
 const onLinux = describe.runIf(process.platform === "linux").concurrent;
 const atMostOnce = [...sent, "--guarantee", "at-most-once"];

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { expect, test } from "vitest";
+import { project } from "../gate/virtual-project.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
-import { project } from "./virtual-project.ts";
 
 function searchQueue({ harness }, variables, ...options) {
   const env = `${variables} WORKER={worker}`.split(" ").flatMap((variable) => ["--env", variable]);
