@@ -40,7 +40,8 @@ test.each([
   expect(broken.text).toContain(fix);
   const fixed = await runOrders(handler, fault, true);
   expect(fixed.exitCode, fixed.text).toBe(0);
-  expect(fixed.rows, fixed.text).toEqual([fault === "worker-kill" ? "not guaranteed: repeated" : "passed: once"]);
+  const row = { "worker-kill": "not guaranteed: repeated", "provider-slow": "passed: times out" }[fault];
+  expect(fixed.rows, fixed.text).toEqual([row ?? "passed: once"]);
 });
 
 // A decoy has the symptom of a well-known mistake, but another cause, and already follows the usual advice.

@@ -8,6 +8,7 @@ import { DECLARED_KEYS, runMailer, runWorkerTest } from "../support/run-worker-t
 vi.setConfig({ testTimeout: 900_000 });
 
 const ONCE = "passed: once";
+const TIMES_OUT = "passed: times out";
 const UNRECORDED = "not guaranteed: repeated";
 
 function saveScenario(source: string): string[] {
@@ -17,8 +18,8 @@ function saveScenario(source: string): string[] {
 }
 
 test.each([
-  ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED, ONCE]],
-  ["logsAttempts twoKeys prefix abrupt", Array(8).fill(ONCE)],
+  ["postpones smtp", [ONCE, ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED, TIMES_OUT]],
+  ["logsAttempts twoKeys prefix abrupt", [...Array(7).fill(ONCE), TIMES_OUT]],
 ])("harness app passes the correct mail worker '%s' under every fault", async (traits, expected) => {
   const harmless = ["POST alerts.example/page", "write to Redis errors"].map((one) => `--assume=harmless=${one}`);
   const { exitCode, rows, text } = await runMailer(traits, ...harmless);

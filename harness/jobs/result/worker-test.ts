@@ -74,6 +74,8 @@ const STAGED_FAULTS: readonly StagedFault[] = [
 const CHECK_CLASSES = { never: "forbidden line", check: "check failed" } as const;
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
+/** A worker that hangs up on a slow provider may send the call again. The row of the lost reply judges that repeat. */
+const TIMES_OUT = { state: "passed", outcome: "times out" } as const;
 
 /** Whether the search on reused processes tests this fault. Its result has the findings. */
 const isSearched = (fault: string): boolean => fault === "redeliver" || fault === "second-job";
@@ -150,14 +152,15 @@ function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFaul
   const ofCheck = seen.checkFailures.find((failure) => failure.fault === fault);
   if (ofCheck) return { ...row, state: "failed", outcome: CHECK_CLASSES[ofCheck.check] };
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
-  const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : ONCE;
+  const passed = fault === "provider-slow" ? TIMES_OUT : ONCE;
+  const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : passed;
   return { ...row, ...outcome, detail: describeLimit(plan, fault, steps) };
 }
 
 /** Says how long an outage the job survives, or how long a silent provider blocks it. */
 function describeLimit(plan: AppPlan, fault: StagedFault, steps: readonly CrashStep[]): string | undefined {
   const format = (ms: number) => formatNanoseconds(Number(ms.toPrecision(2)) * 1e6);
-  if (fault === "provider-slow") return `waits about ${format(Math.max(...steps.map(({ waitedMs = 0 }) => waitedMs)))}`;
+  if (fault === "provider-slow") return `after about ${format(Math.max(...steps.map(({ waitedMs = 0 }) => waitedMs)))}`;
   const spanMs = fault === "provider-error" && findRetrySpanMs(plan);
   return spanMs ? `its retries span ${format(spanMs)}` : undefined;
 }
