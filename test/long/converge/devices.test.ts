@@ -35,12 +35,12 @@ test("two merged shards of a sync app's search report the same failures as an un
 });
 
 /**
- * An application whose check fails at the eighth tag, so its counterexample takes hundreds of attempts to shrink.
- * Each replica blocks its thread for 100 ms when it starts.
+ * An application whose check fails at the eighth tag, so its counterexample takes dozens of attempts to shrink.
+ * Each replica blocks its thread for 300 ms when it starts.
  */
 const SLOW_APPLICATION = defineTags(
   'environment: "node", check: (tags) => Object.keys(tags).length < 8',
-  "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);",
+  "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);",
 );
 
 test("counterexample shrinking is cut short for a slow application, even without --time", async () => {
