@@ -94,7 +94,7 @@ const GITIGNORE_TEXT = "# Written by Holdfast. Results can contain your program'
 /** Keeps a folder of results out of commits. It also marks the folder as Holdfast's own. */
 export function hideFromGit(folder: string): void {
   const file = join(folder, GITIGNORE_FILE);
-  if (!existsSync(file)) writeFileSync(file, GITIGNORE_TEXT);
+  if (!existsSync(file)) withStorageErrors(file, () => writeFileSync(file, GITIGNORE_TEXT));
 }
 
 export const isHiddenFromGit = (folder: string): boolean =>

@@ -45,7 +45,7 @@ test("a check-then-set lock is advised to use NX, even if its value is constant"
 test("a defect names the nearest run that passes", async () => {
   const lock = ["--lock", resolve("test/fixtures/locks/from-applications.mjs"), "--seed", "1", "--time", "1ms"];
   const { stdout } = await startHarness(
-    ["explore", ...lock, "--call", "renewing(name, ttlMs, work, true)"],
+    ["explore", ...lock, "--call", "renewing(name, ttlMs, work, true, 2)"],
     folderForTest(),
   );
   expect(stdout).toContain("1 defect in");

@@ -42,6 +42,11 @@ test.each([
   });
 });
 
+test("a lock that renews at half of its TTL is told so first, even if it also stops after an error", async () => {
+  const { exitCode, text } = await explore("renewing(name, ttlMs, work, true, 2)");
+  expect([exitCode, text]).toEqual([1, expect.stringMatching(/renews so rarely.*Fix: Renew after a third.*1 defect/)]);
+});
+
 test.each([
   ["renewing", /PASSED/],
   ["twoKeys", /PASSED/],

@@ -36,22 +36,23 @@ test("two merged shards of a sync app's search report the same failures as an un
 
 /**
  * An application whose check fails at the eighth tag, so its counterexample takes dozens of attempts to shrink.
- * Each replica blocks its thread for 300 ms when it starts.
+ * Each replica blocks its thread when it starts.
  */
-const SLOW_APPLICATION = defineTags(
-  'environment: "node", check: (tags) => Object.keys(tags).length < 8',
-  "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);",
-);
+const defineSlowApplication = (startMs) =>
+  defineTags(
+    'environment: "node", check: (tags) => Object.keys(tags).length < 8',
+    `Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${startMs});`,
+  );
 
 test("counterexample shrinking is cut short for a slow application, even without --time", async () => {
-  const { crdt } = await searchFiles({ "replicas.mjs": SLOW_APPLICATION }, { schedules: 8, ops: 90 });
+  const { crdt } = await searchFiles({ "replicas.mjs": defineSlowApplication(300) }, { schedules: 8, ops: 90 });
   expect(crdt.failed["VIEW-CHECK"]).toBeGreaterThan(1);
   expect(crdt.failures).toMatchObject([{ shrinkingCutShort: true }]);
 }, 180_000);
 
 test("after SIGTERM, harness converge on a slow application reports one failure of each kind and exits", async () => {
   const cwd = folderForTest();
-  writeFileSync(join(cwd, "replicas.mjs"), SLOW_APPLICATION);
+  writeFileSync(join(cwd, "replicas.mjs"), defineSlowApplication(100));
   const args = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --time 10m --json".split(" ");
   const child = execa(process.execPath, [bin, ...args], { cwd, reject: false });
   for await (const line of child.iterable({ from: "stderr" }))
