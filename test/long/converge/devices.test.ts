@@ -57,7 +57,9 @@ test("after SIGTERM, harness converge on a slow application reports one failure 
   const child = execa(process.execPath, [bin, ...args], { cwd, reject: false });
   for await (const line of child.iterable({ from: "stderr" }))
     if (!child.killed && /[1-9]\d* violations/.test(line)) child.kill("SIGTERM");
-  const { status, crdts } = JSON.parse((await child).stdout);
+  const { stdout, stderr } = await child;
+  expect(stdout, stderr).not.toBe("");
+  const { status, crdts } = JSON.parse(stdout);
   expect([status, crdts[0].failures.length]).toEqual(["failed", 1]);
   expect(crdts[0].failures[0].steps.length).toBeGreaterThanOrEqual(8);
 }, 180_000);
