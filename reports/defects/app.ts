@@ -19,10 +19,7 @@ export function listAppDefects(result: AppResult): Defect[] {
   const { properties = [], trials = [], redelivery, help, status, statusReason, known } = result;
   const subject = formatProgramName(result.program, result.config.role);
   const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
-  const ofSteps = listWorkerDefects(
-    result.findings.filter(({ story }) => story),
-    subject,
-  );
+  const ofSteps = result.findings.filter(({ story }) => story);
   const findings = result.findings.filter(({ story }) => !story);
   const violated = properties.filter((property) => property.state === "violated");
   const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
@@ -52,5 +49,5 @@ export function listAppDefects(result: AppResult): Defect[] {
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
     };
   });
-  return [...ofRedelivery, ...ofSteps, ...ofTrials];
+  return [...listWorkerDefects(ofSteps, subject, ofRedelivery), ...ofTrials];
 }

@@ -48,6 +48,7 @@ describe.each(rows)("the README's example for $subject", (row) => {
     const { exitCode, all } = await run(row.folder, readCommands(row).broken, options);
     expect(all).toContain(`✗ ${violated}`);
     expect(exitCode, all).toBe(1);
+    expect(all.match(/^\d+\) /gm), all).toEqual(["1) "]);
   });
 
   test("passes for the fixed program", async () => {

@@ -15,7 +15,8 @@ export const REUSED_KEY_FIX =
 function lookUp(name: string): { provider: string; keyAdvice: string | undefined } | undefined {
   const { host = "", path = "" } = parseCallName(name) ?? {};
   const provider = findProvider(host);
-  const keyAdvice = provider && listKeyRules(provider, path)[0]?.advice;
+  const [rule] = provider ? listKeyRules(provider, path) : [];
+  const keyAdvice = rule?.advice && `${rule.advice} Keep it the same in each attempt.`;
   return provider && (keyAdvice || provider.keylessPaths?.test(path))
     ? { provider: provider.name, keyAdvice }
     : undefined;
@@ -47,7 +48,7 @@ export function adviseOnCallInFlight(name: string): string {
   const [call, known] = [parseCallName(name), lookUp(name)];
   if (!call) return `${PLAIN_SMTP}, so only a provider with idempotency keys can prevent that, such as Resend.`;
   if (!known) return `An idempotency key prevents that, if ${call.host} honours one.`;
-  if (known.keyAdvice) return `${known.keyAdvice} Keep it the same in each attempt.`;
+  if (known.keyAdvice) return known.keyAdvice;
   return `${known.provider} has no idempotency key for this call, so no worker can prevent that.`;
 }
 

@@ -54,7 +54,7 @@ test("after SIGTERM, harness converge on a slow application reports one failure 
   const cwd = folderForTest();
   writeFileSync(join(cwd, "replicas.mjs"), defineSlowApplication(100));
   const args = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --time 10m --json".split(" ");
-  const child = execa(process.execPath, [bin, ...args], { cwd, reject: false });
+  const child = execa(process.execPath, [bin, ...args], { cwd, reject: false, forceKillAfterDelay: false });
   for await (const line of child.iterable({ from: "stderr" }))
     if (!child.killed && /[1-9]\d* violations/.test(line)) child.kill("SIGTERM");
   const { stdout, stderr } = await child;
