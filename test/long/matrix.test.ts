@@ -143,8 +143,8 @@ test("harness merge combines matrix shards with their histories, and rejects a c
   const again = matrixResultSchema.parse(JSON.parse((await startHarness(["check", "--json"], cwd)).stdout));
   expect(again.cells.map(({ verdict }) => verdict)).toEqual(["broke", "held"]);
 
-  const [two] = readdirSync(join(cwd, "parts/two")).filter((name) => name !== "latest");
-  const [one] = readdirSync(join(cwd, "parts/one")).filter((name) => name !== "latest");
+  const [two] = readdirSync(join(cwd, "parts/two")).filter((name) => name.startsWith("matrix-"));
+  const [one] = readdirSync(join(cwd, "parts/one")).filter((name) => name.startsWith("matrix-"));
   cpSync(join(cwd, "parts/one", one!, "cells"), join(cwd, "parts/two", two!, "cells"), { recursive: true });
   const conflict = await startHarness(["merge", "parts"], cwd);
   expect(conflict).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("appears in two shards") });
