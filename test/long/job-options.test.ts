@@ -61,16 +61,7 @@ test("an outage is UNKNOWN if the calls do not name their jobs", async ({ expect
 });
 
 test("a retried request gets one fix and a source line, in virtual and in real time", async ({ expect }) => {
-  const options = [
-    "--request",
-    "POST /orders/{id}",
-    "--env",
-    "API={effects}",
-    "--effect-http",
-    "path",
-    "--listen",
-    "0",
-  ];
+  const options = ["--request", "POST /orders/{id}", "--env", "API={effects}", "--effect-http", "path"];
   const fixes = [];
   for (const mode of [["--virtual"], []]) {
     const words = ["app", ...mode, ...options, "--only-faults", "worker-kill", "--out", folderForTest()];
