@@ -130,14 +130,18 @@ function resolveResultPath(named: string, { cwd, out }: { cwd: string; out: stri
   );
 }
 
-/** Finds the newest run folder of a matching kind that contains a result, using the timestamps in the folder names. */
+/**
+ * Finds the newest run folder of a matching kind that contains a result. The timestamps in the folder names decide, because they
+ * survive a download. They count whole seconds, so the time of the result file breaks a tie.
+ */
 export function findNewestRun(folder: string, isKind: (kind: string) => boolean): string | undefined {
   const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
+  const endedMs = (name: string) => statSync(join(folder, name, RESULT_FILE)).mtimeMs;
   const runs = (existsSync(folder) ? readdirSync(folder) : [])
     .filter(
       (name) => time(name) !== "" && isKind(name.split("-")[0] ?? "") && existsSync(join(folder, name, RESULT_FILE)),
     )
-    .sort((a, b) => (time(a) < time(b) ? -1 : 1));
+    .sort((a, b) => time(a).localeCompare(time(b)) || endedMs(a) - endedMs(b));
   const newest = runs.at(-1);
   return newest === undefined ? undefined : join(folder, newest);
 }

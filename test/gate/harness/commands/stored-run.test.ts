@@ -1,8 +1,13 @@
-import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { findRunFolder, findStoredResult, resolveStablePath } from "../../../../harness/commands/stored-run.ts";
+import {
+  findNewestRun,
+  findRunFolder,
+  findStoredResult,
+  resolveStablePath,
+} from "../../../../harness/commands/stored-run.ts";
 import { renderBundleHtml } from "../../../../reports/html/page.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -30,6 +35,18 @@ test("a stored run is found by its path, or by its name inside the results folde
   expect(() => find("converge-2")).toThrow(
     `There is no run at ${join(cwd, "converge-2")}, and no run with that name in ${join(cwd, "results")}.`,
   );
+});
+
+test("of two runs that began in the same second, the one that ended later is the latest", () => {
+  const runs = ["lock-20270101T120000Z-aaaaaa", "converge-20270101T120000Z-bbbbbb"].map((id) => join(cwd, "ties", id));
+  for (const order of [runs, runs.toReversed()]) {
+    for (const [seconds, run] of order.entries()) {
+      mkdirSync(run, { recursive: true });
+      writeFileSync(join(run, "result.json"), "{}");
+      utimesSync(join(run, "result.json"), seconds, seconds);
+    }
+    expect(findNewestRun(join(cwd, "ties"), () => true)).toBe(order.at(-1));
+  }
 });
 
 function findInPage(name: string, page: string, suffix = "") {
