@@ -271,9 +271,9 @@ function judgeFigure(
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
   const harm = medianOf(harms);
   const limit = Math.log1p(threshold);
-  // Flag a metric if every round exceeds half of the regression limit. Unchanged code got that far only in the noisiest
-  // runs measured.
-  const looksWorse = harm <= limit && Math.min(...harms) > limit / 2;
+  // The worst noise between runs of unchanged code is half of the measured limit. It does not grow with the user's threshold.
+  const noise = Math.log1p(measured) / 2;
+  const looksWorse = harm <= limit && Math.min(...harms) > limit - noise;
   const clearVerdict = harm > limit ? "regressed" : harm < -limit ? "improved" : "unchanged";
   const shown = (ms: number) => (isThroughput ? 1_000 / ms : ms);
   const middle = (readings: readonly Reading[], key: "ms" | "referenceMs") => medianOf(readings.map((one) => one[key]));

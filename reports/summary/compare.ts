@@ -49,7 +49,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (result.correctness.some(({ blocks }) => blocks))
         return begin("Inconclusive", describeBlocking(result), withWord);
       if (looksWorse(result).length > 0)
-        return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}. ${result.paired || result.simulated ? "This may be noise" : "The machine may be the cause; use --run to find out"}.`;
+        return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}. ${result.paired || (result.base.simulated && result.head.simulated) ? "This may be noise" : "The machine may be the cause; use --run to find out"}.`;
       if (nothingCompared(result)) return "Nothing was compared.";
       return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
   }

@@ -88,6 +88,12 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
   });
 
+  test("under a raised --threshold, a slowdown is inconclusive only within the noise of that threshold", () => {
+    const thresholds = { p50: 19, p90: 19, p99: 19 };
+    const statuses = [7, 19, 25].map((roundTrips) => judge({}, { roundTrips }, { thresholds }).status);
+    expect(statuses).toEqual(["passed", "unknown", "failed"]);
+  });
+
   test("--gate-unpaired does not change the verdict on stored runs that are normalized for machine speed", () => {
     const verdicts = [{}, { sleepMs: 200 }].map((head) => judge({}, head, { gateUnpaired: true }).verdict);
     expect(verdicts).toEqual(["unchanged", "regressed"]);
