@@ -211,7 +211,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
       const [taken, order] = [await post("/taken"), await post("/orders/" + process.argv[2])];
       process.exit(taken.status === 409 && order.ok ? 0 : 1);`;
     writeFileSync(join(cwd, "client.mjs"), client);
-    const load = ["--http", "--start", "node client.mjs {id}", "--only-faults", "refuse"];
+    const load = ["--http", "--start", "node client.mjs {id}", "--only-faults", "refuse", "--assume", "no-effects"];
     const { exitCode, stdout } = await app(...load, "--", "npm start");
     expect(exitCode, stdout).toBe(0);
     const refused = await app(...load, "--env", "TOKEN=wanted-token", "--", "npm start");
