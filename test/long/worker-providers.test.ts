@@ -71,13 +71,27 @@ test.each([
 });
 
 test.each([
-  [false, 1, "failed: repeated"],
-  [true, 0, "passed: once"],
-])("a lost reply outlasts the job's own retry (same key in each attempt: %s)", async (isFixed, code, row) => {
+  [false, 1, "failed: repeated", "Keep it the same in each attempt"],
+  [true, 0, "passed: once", "PASSED"],
+])("a lost reply outlasts the job's own retry (same key in each attempt: %s)", async (isFixed, code, row, said) => {
   const guarantee = ["--guarantee", "exactly-once"];
   const { exitCode, rows, text } = await runOrders("attemptKey", "provider-reply-lost", isFixed, ...guarantee);
   expect([exitCode, rows], text).toEqual([code, [row]]);
+  expect(text).toContain(said);
+  expect(text).not.toContain("forgets");
 });
+
+test.each([
+  [false, 1, "failed: repeated", "the same key, which its provider forgets after 5m"],
+  [true, 0, "passed: once", "PASSED"],
+])(
+  "a dead worker's job must return before its key is forgotten (short lease: %s)",
+  async (isFixed, code, row, said) => {
+    const { exitCode, rows, text } = await runOrders("fifo", "worker-kill", isFixed);
+    expect([exitCode, rows], text).toEqual([code, [row]]);
+    expect(text).toContain(said);
+  },
+);
 
 test("attempts without a backoff are used up by a refusal of two seconds", async () => {
   const { rows, text } = await runOrders("key", "provider-error", true, "--job-options", '{"attempts":3}');

@@ -39,7 +39,7 @@ export function adviseOnCalls(step: FailedStep): string | undefined {
   if (step.hasFallenBack) return FALL_BACK_AFTER_REFUSAL;
   if (step.keyWindowMs)
     return `Make the queue return a dead worker's job within ${formatDurationMs(step.keyWindowMs)}.`;
-  if (refusal === 409 && step.ending?.state !== "failed") return RETRY_CONFLICT;
+  if (refusal === 409 && outcome !== "repeated" && step.ending?.state !== "failed") return RETRY_CONFLICT;
   if (refusal === 200) return CHECK_FAILED_ENTRIES;
   // A rate limit is injected only after the job has survived a 503.
   if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")

@@ -5,6 +5,7 @@ import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
+import { remembersKey } from "../../service/providers/idempotency-keys.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type Difference, listAssumedHosts } from "./compare-effects.ts";
@@ -217,7 +218,9 @@ export class CrashPointTester {
     if (changed.length > 0) return { outcome: "wrong content", ...describeDifferences(changed) };
     if (isLate) return { outcome: "late" };
     if (repeated.length === 0) return { outcome: "safe" };
-    const forgotten = repeated.find(({ effect }) => state.effectsBefore.some(({ key }) => key && key === effect?.key));
+    const forgotten = repeated.find(({ effect }) =>
+      listAllEffects(state, recovery).some((first) => first.key === effect?.key && !remembersKey(first, effect?.atMs)),
+    );
     return {
       outcome: "repeated",
       ...describeDifferences(repeated),

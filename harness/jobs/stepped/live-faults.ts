@@ -183,7 +183,7 @@ export async function failEachCall(
       { isConclusive: (outcome) => isPass(outcome) && !hasUndeclaredWrite(prepared.job, outcome as CrashStep[]) },
     );
     if (provider!.wasRetriedInAttempt && run.fault === "lost reply" && !run.lasts && !run.isStillRunning)
-      runs.push({ ...run, lasts: true });
+      runs.splice(runs.indexOf(run) + 1, 0, { ...run, lasts: true });
     if ("obstacle" in outcome) return outcome;
     const isUndecided = run.fault === "error" && provider!.wasOutlasted && !outcome.some(isCrashFailure);
     steps.push(...(isUndecided ? await addLongRefusal(prepared, outcome, provider!, show) : outcome));
