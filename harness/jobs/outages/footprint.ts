@@ -1,8 +1,10 @@
 // Detects files, ports and sockets that the workers use besides the test's own servers. Parallel copies of the program would conflict over them.
 
+import { lstatSync } from "node:fs";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import { runCommand } from "../../core/run-command.ts";
+import { listChangedFiles } from "../../sandbox/mounts.ts";
 import { sum } from "../trial/progress.ts";
 import { listProcessTree, readResidentKb } from "./machine.ts";
 
@@ -41,6 +43,7 @@ export async function monitorResourceUsage(watched: ResourceMonitorOptions): Pro
     ),
     busyMs: sum(await Promise.all(listPids().map(async (pid) => (await processorTimeMs(pid)) ?? 0))),
   });
+  const startedMs = Date.now();
   const before = await measure();
   const seenSockets = new Set<string>();
   let shared: string | undefined;
@@ -69,8 +72,9 @@ export async function monitorResourceUsage(watched: ResourceMonitorOptions): Pro
     shared ??= await findSharedUnixSocket(seenSockets);
     const after = await measure();
     const started = listProcessTree(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
+    const hasWritten = after.writtenBytes > before.writtenBytes || hasChangedSandboxFiles(startedMs);
     return {
-      shared: shared ?? (after.writtenBytes > before.writtenBytes ? "writes to files" : undefined),
+      shared: shared ?? (hasWritten ? "writes to files" : undefined),
       memoryMb: sum(started.map(readResidentKb)) / 1024,
       cores: Math.max(0, after.busyMs - before.busyMs) / (after.atMs - before.atMs),
     };
@@ -80,6 +84,10 @@ export async function monitorResourceUsage(watched: ResourceMonitorOptions): Pro
 /** The bytes that a process and its exited children have written to disk. This reveals files that were open too briefly to be sampled. */
 const readWrittenBytes = (pid: number): number =>
   Number(/^write_bytes: (\d+)/m.exec(readProcFile(`${pid}/io`))?.[1] ?? 0);
+
+/** Whether a file was written since this time of day. The sandbox keeps writes in memory, so they do not count as bytes on disk. */
+const hasChangedSandboxFiles = (sinceMs: number): boolean =>
+  listChangedFiles("/").some((path) => (lstatSync(`/${path}`, { throwIfNoEntry: false })?.ctimeMs ?? 0) >= sinceMs);
 
 /** Whether a process has a deleted file open, such as gunicorn's heartbeat file. Its disk writes are then not evidence that it shares files with other processes. */
 const hasDeletedFileOpen = (pid: number): boolean =>
