@@ -72,10 +72,10 @@ describe("delivering a queued job twice", () => {
     ["QUEUE=list STYLE=lock-only", /^Redelivered after it finished, the job.*not a later redelivery/s],
     [
       "QUEUE=stream STYLE=unlock-early",
-      /^Two workers ran the job concurrently.*released its lock .* before its COMMIT/s,
+      /^Two workers ran the job concurrently.*did not hold its lock .* at its COMMIT/s,
     ],
     // With a list as the queue, the worker sends no acknowledgement after the commit.
-    ["QUEUE=list STYLE=unlock-early", /^Two workers .* before its COMMIT/s],
+    ["QUEUE=list STYLE=unlock-early", /^Two workers .* did not hold its lock .* at its COMMIT/s],
     ["QUEUE=table STYLE=check", /^Two workers .* twice in labels.*No lock keeps the second worker out/s],
     ["QUEUE=listen STYLE=one-statement", /^Two workers .* twice in labels/],
     ["QUEUE=bullmq STYLE=count-in-redis", /^Two workers .* left Redis labels at 2 instead of 1/],
