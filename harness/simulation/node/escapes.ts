@@ -119,8 +119,8 @@ function dropUdpPackets(): void {
   });
 }
 
-function onlyForHarness(called: string, real: () => unknown): unknown {
-  return confinement.isHarness() ? real() : refuseCall(called);
+function onlyForHarness(called: string, real: () => unknown, advice = usualAdvice): unknown {
+  return confinement.isHarness() ? real() : refuseCall(called, advice);
 }
 
 /** Ends the simulation, because its code calls something that cannot be simulated. */
@@ -302,19 +302,19 @@ function lookUpLocalNames(): void {
   replace(dns.promises, "lookup", async (args, refused) => lookUp(args) ?? refused());
   replace(dns, "lookup", (args, refused) => {
     const found = lookUp(args);
-    return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
+    if (!found) return onlyForHarness("dns.lookup", refused, adviseOnHost(String(args[0])));
+    return callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family]));
   });
-  // Answer ENODATA for known hosts. Nodemailer tries a `dns.Resolver` first, and then falls back to the simulated `dns.lookup`.
+  // Answer ENODATA for known hosts. On a machine with a network, Nodemailer tries a `dns.Resolver` before the simulated `dns.lookup`.
   for (const name of ["resolve4", "resolve6"])
     replace(dns.Resolver.prototype, name, (args) => {
       const host = String(args[0]);
-      if (findAddress(host) === undefined)
-        refuseCall(`dns.Resolver.${name} for ${host}`, `${adviseMailServer(host)} ${usualAdvice}`);
+      if (findAddress(host) === undefined) refuseCall(`dns.Resolver.${name} for ${host}`, adviseOnHost(host));
       callBack(args, () => {
         throw Object.assign(new Error(`${name} ENODATA ${host}`), { code: dns.NODATA, hostname: host });
       });
     });
 }
 
-const adviseMailServer = (host: string): string =>
-  `A scenario can stub a mail server: services: { "${host}": "smtp" }.`;
+const adviseOnHost = (host: string): string =>
+  `A scenario can stub a mail server: services: { "${host}": "smtp" }. ${usualAdvice}`;
