@@ -65,9 +65,11 @@ test("a request counts as atomic if a once-a-minute timer completes its partial 
   const top = `const finish = async () => (await redis.get("due")) && (await charge("order-1")).ok && (await redis.del("due"));
 setInterval(() => finish().catch(() => {}), 60_000);`;
   const handler = 'await redis.set("due", 1);\nawait finish().catch(() => {});';
-  const { text, exitCode } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": PAYS });
+  const stub = '{ answer: () => Response.json({}), idempotencyKey: (call) => call.headers["idempotency-key"] }';
+  const scenario = `export default ${scenarioWith(`services: { "pay.example": ${stub} }`)};`;
+  const { text, exitCode } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": scenario });
   expect(text).toContain("✓ atomic");
-  expect(exitCode).toBe(0);
+  expect(exitCode, text).toBe(0);
 });
 
 test.each([
