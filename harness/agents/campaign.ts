@@ -193,7 +193,7 @@ class Collector<Answer> {
   private giveUp({ id, failedReason }: Job): void {
     this.completion.reject(
       new UnavailableError(
-        `The agents could not run shard ${id} of the search: ${failedReason ?? "unknown error"}. The results of the other shards are in the run folder.`,
+        `The agents could not run shard ${id} of the search: ${failedReason?.replace(/\.$/, "") ?? "unknown error"}. The results of the other shards are in the run folder.`,
         { code: "SHARD_FAILED" },
       ),
     );

@@ -39,11 +39,23 @@ function splitAtMounts(folder: string, mounts: readonly Mount[]): string[] {
   );
 }
 
+const isFolder = (path: string): boolean => statSync(path).isDirectory();
+
 const byDepth = (a: { path: string }, b: { path: string }): number => a.path.length - b.path.length;
 
-export function writeMountScript(settings: SandboxSettings, sockets: readonly string[]): string {
+/** @param readOnly the folders that stay real, but cannot be changed from inside */
+export function writeMountScript(
+  settings: SandboxSettings,
+  sockets: readonly string[],
+  readOnly: readonly string[],
+): string {
   const mounts = listMounts();
-  const real = [...settings.writable, ...sockets].filter((path) => existsSync(path));
+  const writable = [...settings.writable, ...sockets].filter((path) => existsSync(path));
+  const real = [...new Set([...writable, ...readOnly])];
+  const bind = (path: string) => {
+    const name = `real${real.indexOf(path)}`;
+    return `${isFolder(path) ? "mkdir" : ": >"} ${name}; mount -nc --rbind ${quote(path)} ${name}`;
+  };
   const covered = [...new Set(settings.protected)].filter((path) => existsSync(path));
   // A folder needs no overlay of its own if the nearest rule around it is another overlay.
   const nearestAround = (path: string) =>
@@ -51,7 +63,6 @@ export function writeMountScript(settings: SandboxSettings, sockets: readonly st
       .filter((other) => other !== path && isWithin(path, other))
       .sort((a, b) => b.length - a.length)[0];
   const outermost = covered.filter((path) => !real.includes(path) && !covered.includes(nearestAround(path) ?? ""));
-  const isFolder = (path: string) => statSync(path).isDirectory();
   const overlays = outermost.filter(isFolder).flatMap((folder) => splitAtMounts(folder, mounts));
   const steps = [
     // Move these mounts, so that a program that empties its temporary folder cannot reach the real files through it.
@@ -75,15 +86,15 @@ export function writeMountScript(settings: SandboxSettings, sockets: readonly st
     'attributes=$(grep -q " 4294967295$" /proc/self/uid_map || echo ,userxattr)',
     `mount -n -t tmpfs -o mode=755 layers ${layers}`,
     `cd ${layers}`,
-    ...real.map(
-      (path, at) => `${isFolder(path) ? "mkdir" : ": >"} real${at}; mount -nc --rbind ${quote(path)} real${at}`,
-    ),
+    ...real.filter((path) => writable.includes(path)).map(bind),
     ...[
       ...new Set(mounts.filter(({ path, isWritable }) => isWritable && !OF_KERNEL.test(path)).map(({ path }) => path)),
     ].map(
       // A mount that this user cannot reach needs no protection.
       (path) => `mount -n -o remount,bind,ro ${quote(path)} 2> /dev/null || [ ! -r ${quote(path)} ]`,
     ),
+    // A bind mount copies the flags of its source, so these are read-only.
+    ...real.filter((path) => !writable.includes(path)).map(bind),
     // Shared memory ends with the sandbox, even after a crash.
     ...(existsSync(MEMORY) && ![...real, ...covered].some((path) => isWithin(path, MEMORY))
       ? [`mount -n -t tmpfs memory ${MEMORY}`]

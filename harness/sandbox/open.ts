@@ -22,6 +22,8 @@ export interface SandboxPolicy {
   writable: readonly string[];
   /** The project's folders, whose changes are thrown away, like those of the home folder. */
   protected: readonly string[];
+  /** Whether the user may change the project while the sandbox runs. An overlay would keep showing the old files, so they are read-only instead. */
+  followsProject?: boolean;
   /** Files that the run must be able to write. They are real only if there is no layer. */
   scratchFiles: readonly string[];
   /** The option for which Holdfast itself needs the machine's network, such as `--toxiproxy`. */
@@ -72,8 +74,12 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
   writeFileSync(join(folder, SANDBOX_FILES.settings), JSON.stringify(settings));
   const forwarded = settings.network === "private" ? await keepReachable(listForwardedEndpoints(settings.allowed)) : [];
   const sockets = settings.allowed.filter((target) => target.startsWith("/"));
+  const readOnly = policy.followsProject ? resolveAll(policy.protected) : [];
   const writeSetup = () =>
-    [writeMountScript(settings, sockets), ...(isPrivate ? [writeNetworkScript(settings, forwarded)] : [])].join("\n");
+    [
+      writeMountScript(settings, sockets, readOnly),
+      ...(isPrivate ? [writeNetworkScript(settings, forwarded)] : []),
+    ].join("\n");
   const started = startNodeChild(entry, {
     name: "The sandbox",
     supervisor,

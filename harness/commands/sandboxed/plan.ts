@@ -162,6 +162,7 @@ export function planSandbox(call: CommandCall): SandboxedWork | undefined {
       .filter((port) => name !== "app" || !ownPorts.includes(String(port))),
     writable: [...allowWrite, ...(values.write ? [findRunFolder(positionals[0], { cwd, out: values.out! })] : [])],
     protected: listProjectFolders(cwd).filter((folder) => !allowWrite.some((path) => isWithin(folder, path))),
+    followsProject: name === "agent",
     outFolder,
     isDryRun: values.dryRun === true,
     scratchFiles: storedApp ? stored("effectFile").map((path) => resolve(cwd, path)) : pathOf("effectFile"),
