@@ -105,8 +105,8 @@ test("--tests reports how many of the user's tests failed, and runs the migratio
   expect(JSON.parse(stdout).leftOut).toContain("the remaining requests of 2 tests that failed");
 });
 
-test("--tests finds a migration in the package root, and exits with 64 if no URL prefix fits the suite's requests", async () => {
-  const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/labels");
+test("--tests exits with 64 if no URL prefix fits the suite's requests", async () => {
+  const { exitCode, stderr } = await runInPackage({ "api/migrate.mjs": MIGRATION }, "/labels");
   expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([
     64,
     expect.stringContaining("found no path prefix that works"),
