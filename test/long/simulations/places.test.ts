@@ -258,8 +258,6 @@ test.each([
   ["bullmq", /await send\(id, \{\}\)|redis\.sadd\("sent"/],
   ["queue-after-commit", /if \(isBroken\) await redis\.rpush|db\.query\("commit"/],
   ["cache-and-row", /if \(isBroken\) await redis\.del|db\.query\("commit"/],
-  // In this example, the fault hits a process other than the buggy one.
-  ["outbox", /from outbox where id >/],
   // This example's bug is a missing line, so the report may point at either the publish or the subscribe call.
   ["pubsub-replicas", /publisher\.publish\(|subscriber\.subscribe\(/],
 ])(
@@ -277,6 +275,14 @@ test.each([
     expect(named).toContainEqual(expect.stringMatching(wrong));
   },
 );
+
+test("the timeline shows the buggy source line of a process that the fault did not hit", async () => {
+  const args = ["explore", "broken/outbox", "--seed", "1", "--cores", "1", "--json"];
+  const { timeline, sources } = JSON.parse((await startHarness(args, project({}, ["pg"]))).stdout).counterexample;
+  const { place } = timeline.find(({ text }) => text.includes("from outbox where id >"));
+  const { firstLine, lines } = sources.find((source) => source.place === place);
+  expect(lines[place.split(":").at(-1) - firstLine]).toContain("from outbox where id >");
+});
 
 test("a lazily sent command, as in Prisma, is attributed to the source line that awaits it", async () => {
   const lazy = `export const get = (redis, key) => ({

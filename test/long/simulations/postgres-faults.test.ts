@@ -86,7 +86,7 @@ describe.runIf(process.platform === "linux")("a simulation's PostgreSQL processe
   const listServers = (mark) =>
     readdirSync("/proc")
       .map((pid) => ({ pid, data: tryTo(() => readlinkSync(`/proc/${pid}/cwd`)) }))
-      .filter(({ data }) => /holdfast-\w+\/data$/.test(data) && existsSync(`${data}/${mark}`));
+      .filter(({ pid, data }) => /holdfast-\w+\/data$/.test(data) && existsSync(`/proc/${pid}/cwd/${mark}`));
   const readState = ({ pid }) => tryTo(() => readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1][0]);
 
   test.each(["SIGINT", "SIGTERM", "SIGKILL"])(
