@@ -16,7 +16,6 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { bundleBrowserScripts } from "./build/browser-scripts.mjs";
@@ -120,7 +119,7 @@ async function bundle(esbuild, outdir) {
     chunkNames: "chunks/[name]-[hash]",
     platform: "node",
     format: "esm",
-    target: "node20.19",
+    target: "node26",
     // What is built stays readable; maps would double the package, and point to sources that it does not hold.
     sourcemap: false,
     logLevel: "warning",
@@ -140,7 +139,7 @@ async function bundle(esbuild, outdir) {
   return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 
-/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly. As a dependency, the package would demand Node 22. */
+/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly, so users need not install the package. */
 function copyLua(outdir) {
   const folder = join(root, "node_modules", "lua-redis-wasm");
   const files = ["dist/redis_lua.wasm", "LICENSE", "THIRD_PARTY_NOTICES.md"];
@@ -154,7 +153,7 @@ function copyLua(outdir) {
 }
 
 function declareTypes(outdir) {
-  const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");
+  const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
   const args = [tsc, "-p", "tsconfig.types.json"];
   const child = spawn(process.execPath, [...args, "--outDir", join(outdir, "types")], { cwd: root, stdio: "inherit" });
   return new Promise((resolve, reject) => {

@@ -90,7 +90,7 @@ export default defineConfig({
     maxWorkers,
     sequence: { sequencer: LongestFirst },
     // A later run translates only the files that have changed. `npx vitest --clearCache` empties the cache.
-    experimental: { fsModuleCache: true },
+    fsModuleCache: true,
     projects: [
       ...unitProjects("unit", "unit", "test/unit/**/*.test.ts"),
       ...unitProjects("gate-unit", "gate", slowUnitTests),

@@ -1,4 +1,4 @@
-// jiti .ci/readme-sample.ts FILE: fails if the README's sample output has a line that FILE, the output of `harness lock`, lacks.
+// node .ci/readme-sample.ts FILE: fails if the README's sample output has a line that FILE, the output of `harness lock`, lacks.
 import { readFileSync } from "node:fs";
 import { missingFrom } from "../test/documentation/page.ts";
 

@@ -8,8 +8,6 @@ const NOT_APPLICABLE = [
   /broken-.* > (keys are apart|a release with a token of somebody else|a release that comes too late|the lease ends at its TTL)/,
   // The quick tier runs with one loopback address, so other-machine.ts runs this test separately.
   /lock-worker.* > a worker binds a source address to every connection/,
-  // Node 20 has no such module, so .ci/run runs this test on Node 24.
-  /sandbox.* > node:sqlite /,
 ];
 
 export default class SkippedTests implements Reporter {

@@ -31,7 +31,7 @@ const NODES_REQUIRE = `const load = require("node:vm").runInThisContext("process
 
 /**
  * Writes `<entry>.cjs` beside a built ES module, and its types: what `require` gets is the same module, so that classes
- * and state exist once. Node loads ES modules by `require` from 20.19 on. It is loaded at the first use of an export other than `testRedis`.
+ * and state exist once. It is loaded at the first use of an export other than `testRedis`.
  */
 export async function writeCommonJs({ outdir, entry, names, types }) {
   const name = basename(entry);

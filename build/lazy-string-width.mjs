@@ -10,7 +10,6 @@ const load = createRequire(import.meta.url);
 
 export default function stringWidth(text) {
   const visible = stripVTControlCharacters(text);
-  // Node 21 to 22.11 cannot require an ES module. There, wide characters are misaligned.
-  if (NARROW.test(visible) || !process.features.require_module) return visible.length;
+  if (NARROW.test(visible)) return visible.length;
   return load("string-width").default(text);
 }

@@ -1,6 +1,6 @@
 # The harness with Redis and PostgreSQL inside: `docker run --rm holdfast lock` needs nothing else.
 #   docker build -f docker/Dockerfile -t holdfast .
-ARG NODE_IMAGE=docker.io/library/node:24-slim
+ARG NODE_IMAGE=docker.io/library/node:26-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /source
@@ -17,7 +17,7 @@ RUN apt-get update \
   && rm -rf /var/lib/apt/lists/*
 COPY --from=build /tmp/holdfast-*.tgz /tmp/
 # Libraries under test are loaded when they are asked for: name those that are wanted, with their versions.
-ARG WITH="bullmq@6.7.0 yjs@13.6.33"
+ARG WITH="bullmq@6.9.14 yjs@13.6.33"
 WORKDIR /opt/holdfast
 # Linked into the root, where the modules of every mounted folder find them, and ioredis, without a node_modules of their own.
 RUN npm install --no-audit --no-fund /tmp/holdfast-*.tgz ${WITH} \

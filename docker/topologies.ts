@@ -1,5 +1,5 @@
 // The compose files of the topologies, from the same facts as the local ones: how many servers there are and their
-// directives. `npx jiti docker/write.ts` writes them; a test holds the stored files against what comes out here.
+// directives. `node docker/write.ts` writes them; a test holds the stored files against what comes out here.
 import { stringify } from "yaml";
 import { serverConfig } from "../harness/redis/server-process.ts";
 import { type TopologyShape, topologies } from "../harness/redis/topologies/shapes.ts";

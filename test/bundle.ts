@@ -27,7 +27,7 @@ export async function bundleProgram(entryPoint: string): Promise<string> {
     logLevel: "warning",
     platform: "node",
     format: "esm",
-    target: "node20.19",
+    target: "node26",
   });
   return outfile;
 }

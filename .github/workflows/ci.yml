@@ -18,8 +18,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          # The oldest version that Holdfast supports.
-          node-version: "20.19"
+          node-version: 26
           cache: npm
           cache-dependency-path: "**/package-lock.json"
       # The newest Redis and PostgreSQL come from conda-forge.
@@ -28,22 +27,6 @@ jobs:
       # The tests of the private network need user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.part }}
-  # The quick tests on the current long-term release of Node, and on the newest one.
-  newer-node:
-    runs-on: ubuntu-latest
-    timeout-minutes: 15
-    strategy:
-      fail-fast: false
-      matrix:
-        node: ["24", "26"]
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: ${{ matrix.node }}
-          cache: npm
-      - run: npm ci
-      - run: npm test
   # The README's two commands.
   macos:
     runs-on: macos-latest
@@ -52,7 +35,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       - run: brew install redis
       - run: npm ci && npx harness lock --workers 4 --rate 1200
@@ -69,7 +52,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
           cache-dependency-path: "**/package-lock.json"
       - run: npm ci
@@ -86,7 +69,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       - run: npm ci
       - run: npx --no-install harness matrix --self-test

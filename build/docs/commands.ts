@@ -12,7 +12,6 @@ type DescribedOptions = Map<string, string>;
 /** Every command with its arguments, options and examples. */
 export async function commandsPage(): Promise<string> {
   const sections: string[] = [];
-  // One after the other. If several are loaded at once, jiti can return a module that is not complete.
   const described: DescribedOptions = new Map();
   for (const { summary, load } of commandIndex) sections.push(section(summary, await load(), described));
   return page(

@@ -1,6 +1,5 @@
 import type { Job, Queue } from "bullmq";
 import { z } from "zod";
-import { deferred } from "../core/deferred.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { formatShard, type MergedShard, type Shard } from "../results/shards.ts";
 import { sum } from "../statistics/sums.ts";
@@ -93,7 +92,7 @@ export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>)
 
 /** What is known of the shards of one campaign. */
 class Collector<Answer> {
-  private readonly completion = deferred<AnsweredShard<Answer>[]>();
+  private readonly completion = Promise.withResolvers<AnsweredShard<Answer>[]>();
   readonly all = this.completion.promise;
   private readonly queue: Queue;
   private readonly options: AgentCampaignOptions<Answer>;

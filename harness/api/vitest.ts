@@ -7,22 +7,22 @@ import { testRedis } from "../test-redis/test-redis.ts";
 import type { TestRedis, TestRedisOptions } from "../test-redis/types.ts";
 import { type AssertionOutcome, holdResults, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
 
-interface HoldfastMatchers<Return> {
+interface HoldfastMatchers {
   /**
    * The lock held, in a run that could have shown otherwise: a result of `runLock`, `runMatrix` or `explore`.
    * @param name judges one lock of several
    */
-  toHold(name?: string): Return;
+  toHold(name?: string): void;
   /**
    * The replicas converged to the right value. For a result of `converge`.
    * @param name if the run had several data types: the type to judge
    */
-  toConverge(name?: string): Return;
+  toConverge(name?: string): void;
 }
 
 declare module "vitest" {
-  // biome-ignore lint/suspicious/noExplicitAny: as vitest declares it
-  interface Matchers<T = any> extends HoldfastMatchers<T> {}
+  // Without type parameters, because the major versions of vitest declare different ones.
+  interface Matchers extends HoldfastMatchers {}
 }
 
 expect.extend({

@@ -34,7 +34,8 @@ export async function complete(words: readonly string[]): Promise<string[]> {
     parser.option(flag.slice("--".length), { describe: option.summary, ...(choices && { choices }) });
   }
   const wantsOption = words.at(-1)!.startsWith("-");
-  const found = await parser.getCompletion(words.slice(1));
+  // The shell selects by the prefix. Given `--no-`, yargs would offer only negations of its own.
+  const found = await parser.getCompletion(words.slice(1).with(-1, wantsOption ? "--" : words.at(-1)!));
   const suggested = found.filter((word) => wantsOption || !word.startsWith("-"));
   return suggested.length > 0 ? suggested : [...(command.positionals?.[0]?.choices ?? [])];
 }

@@ -10,14 +10,7 @@
  * A field that nobody wrote can be missing. A register without a value must be missing, or show its `default`.
  */
 export type Field =
-  | RegisterField
-  | MapField
-  | SetField
-  | CounterField
-  | BoundedCounterField
-  | ListField
-  | TreeField
-  | UniqueField;
+  RegisterField | MapField | SetField | CounterField | BoundedCounterField | ListField | TreeField | UniqueField;
 
 interface FieldBase {
   /** Unique among the fields of the adapter. */

@@ -247,6 +247,12 @@ interface UnclosedLockModule extends Omit<LockModule, "createLock"> {
 }
 
 /**
+ * Stops ioredis from asking each server for the maintenance notices of Redis Enterprise. In virtual time, every further command
+ * shifts the random delays, and so changes what a stored schedule does.
+ */
+export const NO_MAINTENANCE_NOTICES = { maintNotifications: "disabled" } as const;
+
+/**
  * The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any.
  * @example
  * const redis = new Redis(ioredisOptions(context.nodes[0], context));
@@ -255,7 +261,7 @@ export function ioredisOptions(
   { host, port, db, username, password, localAddress, sentinel, tls, tlsServerName, tlsSkipsVerification }: LockNode,
   { commandTimeoutMs }: Pick<LockContext, "commandTimeoutMs"> = {},
 ): IoredisOptions {
-  const options: IoredisOptions = { host, port, db };
+  const options: IoredisOptions = { host, port, db, ...NO_MAINTENANCE_NOTICES };
   if (username !== undefined) options.username = username;
   if (password !== undefined) options.password = password;
   if (localAddress !== undefined) options.localAddress = localAddress;
@@ -282,6 +288,7 @@ export interface IoredisOptions {
   name?: string;
   /** Time limit for one command, in ms. */
   commandTimeout?: number;
+  maintNotifications?: "disabled";
 }
 
 /** A lock that runs a function while it is held: `withLock(name, work)`. */

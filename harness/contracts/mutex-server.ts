@@ -6,8 +6,7 @@
 export const MUTEX_SERVER = "mutex-server";
 
 export type MutexRequest =
-  | { id: number; ask: "acquire"; key: string }
-  | { id: number; ask: "release"; key: string; token: string };
+  { id: number; ask: "acquire"; key: string } | { id: number; ask: "release"; key: string; token: string };
 
 export type MutexReply =
   /** `token` is 1 for the first grant, and grows with every grant of any key. */

@@ -128,7 +128,7 @@ export function workerThreadRpcPort(thread: Worker | MessagePort): RpcPort {
   // Worker and MessagePort both have `on`, but signal their end with different events: "exit" and "close".
   const events = thread as Pick<Worker, "on">;
   return {
-    send: (message) => thread.postMessage(message),
+    send: (message) => thread.postMessage(message, []),
     onMessage: (listener) => events.on("message", listener),
     onClose(listener) {
       events.on("error", listener);

@@ -32,9 +32,12 @@ export interface NodeChild {
 export function startNodeChild(entry: string, options: NodeChildOptions): NodeChild {
   const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
   const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, resolveDistFile(entry), ...args];
-  const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
+  const how = { ...rest, serialization: "advanced" } as const;
+  const stdio = ["ignore", "ignore", ...outputs] as const;
   // Without a supervisor, as in a user's test suite, use plain spawn: loading execa would slow down every test file.
-  const child = supervisor ? spawnSupervised(supervisor, file!, words, how as Options) : spawn(file!, words, how);
+  const child = supervisor
+    ? spawnSupervised(supervisor, file!, words, { ...how, stdio, ipc: true } as Options).nodeChildProcess
+    : spawn(file!, words, { ...how, stdio: [...stdio, "ipc"] });
   const port = childProcessRpcPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };
 }

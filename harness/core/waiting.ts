@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { deferred } from "./deferred.ts";
 
 export const TIMED_OUT = Symbol("late");
 const POLL_INTERVAL_MS = 100;
@@ -16,7 +15,7 @@ export async function awaitWithIdleTimeout<Value>(
   let isOver = false;
   const late = async (): Promise<typeof TIMED_OUT> => {
     // One interval counts for at most POLL_INTERVAL_MS, even if its timer was late.
-    for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(POLL_INTERVAL_MS, await poll());
+    for (let totalMs = 0; totalMs < limitMs && !isOver;) totalMs += Math.min(POLL_INTERVAL_MS, await poll());
     return TIMED_OUT;
   };
   return await Promise.race([result, late()]).finally(() => {
@@ -92,7 +91,7 @@ export async function unlessAborted<Value>(
 
 /** Creates a promise that can only reject, for racing work against an asynchronous failure. It never causes an unhandled rejection. */
 export function createFailureChannel(): { broken: Promise<never>; breakWith(error: unknown): void } {
-  const { promise: broken, reject: breakWith } = deferred<never>();
+  const { promise: broken, reject: breakWith } = Promise.withResolvers<never>();
   broken.catch(() => {});
   return { broken, breakWith };
 }

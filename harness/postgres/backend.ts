@@ -53,7 +53,7 @@ export class Backend {
     const framer = new Framer("server");
     this.database = database;
     this.socket = real.connect(socketIn(folder));
-    this.socket.on("data", (chunk) => {
+    this.socket.on("data", (chunk: Buffer) => {
       for (const message of framer.push(chunk)) {
         this.inbox.push(message);
         if (this.isLast?.(message)) this.isLast = undefined;

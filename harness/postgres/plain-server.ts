@@ -200,7 +200,7 @@ export class PlainServer {
         client.finished();
       });
     forwardWithBackpressure(connection.socket, client);
-    connection.socket.on("data", (bytes) => {
+    connection.socket.on("data", (bytes: Buffer) => {
       if (!this.options.isParallel || connection.pid === undefined) replies.push(bytes);
     });
     replies.expect({ messages: [first] }, (reply) => {

@@ -212,7 +212,7 @@ export class Framer {
 
   /** Calls back for each message that ends in this chunk, with the offset of its end. */
   scan(chunk: Buffer, onMessage: (message: Buffer, end: number) => void): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       this.wholeBytes ??= this.readLength(chunk, at);
       const part = chunk.subarray(at, at + (this.wholeBytes ?? HEADER_BYTES) - this.seenBytes);
       if (this.seenBytes < this.keptBytes) this.parts.push(part);

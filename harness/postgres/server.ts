@@ -76,11 +76,11 @@ export async function startPostgres({
     supervisor.ownCommand(waitForKeeper);
     keeper.stdin!.end();
   };
-  keeper.on("exit", () => supervisor.disownCommand(waitForKeeper));
+  keeper.nodeChildProcess.on("exit", () => supervisor.disownCommand(waitForKeeper));
   let log = "";
   await new Promise<void>((resolve, reject) => {
     const fail = () => reject(new UnavailableError(`${bin}/postgres did not start: ${log.trim()}`));
-    keeper.on("error", reject);
+    keeper.nodeChildProcess.on("error", reject);
     keeper.stderr!.on("end", fail).on("data", (chunk) => {
       log = (log + chunk).slice(-2_000);
       if (log.includes("ready to accept connections")) resolve();

@@ -122,7 +122,7 @@ export async function runSqlFiles(
 
 function* readStatements(text: string): Generator<{ sql: string; rows?: string | undefined; offset: number }> {
   const findEnd = (mark: string, from: number) => (text.indexOf(mark, from) + 1 || text.length + 1) - 1;
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     BLANK.lastIndex = at;
     const offset = at + (BLANK.exec(text)?.[0].length ?? 0);
     if (offset >= text.length) return;

@@ -139,12 +139,7 @@ function parts(version: string): number[] {
 
 /** Where a server's binary was found, as recorded in the result. */
 export type InstallationSource =
-  | "flag"
-  | "environment"
-  | "path"
-  | "private copy"
-  | "private copy made now"
-  | "container";
+  "flag" | "environment" | "path" | "private copy" | "private copy made now" | "container";
 
 /** A container engine, and the image whose programs it runs. */
 export interface RedisContainer {

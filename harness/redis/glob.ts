@@ -20,7 +20,7 @@ export function globMatcher(pattern: string): (text: string) => boolean {
     /** The position of the last `*`, and of the text after its match. On a mismatch, only that `*` needs to backtrack. */
     let star = -1;
     let afterStar = 0;
-    for (let at = 0; at < text.length; ) {
+    for (let at = 0; at < text.length;) {
       if (part < parts.length && !parts[part]) [star, afterStar] = [part++, at];
       else if (parts[part]?.(text[at]!)) [part, at] = [part + 1, at + 1];
       else if (star < 0) return false;

@@ -1,6 +1,5 @@
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { deferred } from "../core/deferred.ts";
 import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { encodeRequest } from "./encode-request.ts";
 
@@ -29,7 +28,7 @@ export function watchServer({ address, onLine, onGap }: MonitorOptions): Monitor
   let closed = false;
   let blindSinceNs: bigint | undefined = process.hrtime.bigint();
   let everWatched = false;
-  const { promise: watching, ...settle } = deferred();
+  const { promise: watching, ...settle } = Promise.withResolvers<void>();
   watching.catch(() => {});
 
   function open(): void {

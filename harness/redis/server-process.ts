@@ -50,12 +50,13 @@ function startLocal(start: ServerStart): ServerProcess {
   return {
     pid: child.pid,
     get alive() {
-      return isProcessRunning(child);
+      return isProcessRunning(child.nodeChildProcess);
     },
     exited,
     async signal(signal) {
       // A child's pid is not reused before its `exit` event, so this check keeps the signal from reaching another process.
-      if (!isProcessRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
+      if (!isProcessRunning(child.nodeChildProcess))
+        throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
       if (signal === "SIGKILL") await exited;
       else await waitForProcessState(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
@@ -81,11 +82,11 @@ function startContainer(start: ServerStart, container: RedisContainer): ServerPr
   return {
     pid: undefined,
     get alive() {
-      return isProcessRunning(child);
+      return isProcessRunning(child.nodeChildProcess);
     },
     exited,
     async signal(signal) {
-      if (!isProcessRunning(child)) throw new Error(`the server (container ${name}) is not running`);
+      if (!isProcessRunning(child.nodeChildProcess)) throw new Error(`the server (container ${name}) is not running`);
       await engine("kill", "--signal", signal.slice("SIG".length), name);
       if (signal === "SIGKILL") return void (await exited);
       // If the engine runs in a virtual machine, the same pid may belong to an unrelated process here.

@@ -6,7 +6,6 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import { deferred } from "../core/deferred.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { freePort } from "../core/ports.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -94,7 +93,7 @@ function serverHandle(
   let current = process;
   let killed: ServerProcess | undefined;
   let paused: ServerProcess | undefined;
-  const { promise: unplannedExit, resolve: reportUnplanned } = deferred<UnplannedExit>();
+  const { promise: unplannedExit, resolve: reportUnplanned } = Promise.withResolvers<UnplannedExit>();
   const watch = (started: ServerProcess) =>
     started.exited.then((exit) => {
       if (started !== killed) reportUnplanned({ name, ...exit, log: tail(folder, 20) });

@@ -121,13 +121,7 @@ interface LongUseMetric extends Metric<number> {
 }
 
 export type LockMetric =
-  | LongUseMetric
-  | BestCaseMetric
-  | CpuMetric
-  | CountMetric
-  | LatencyMetric
-  | RateMetric
-  | MachineIndependentMetric;
+  LongUseMetric | BestCaseMetric | CpuMetric | CountMetric | LatencyMetric | RateMetric | MachineIndependentMetric;
 
 export const isMetricMeasured = (metric: LockMetric, from: LockMeasurements): boolean =>
   metric.kind === "latency" ? Boolean(metric.read(from)?.count) : metric.read(from) !== undefined;

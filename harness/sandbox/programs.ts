@@ -1,9 +1,10 @@
 // Starts the user's programs inside the sandbox. No other code may start one: see the import rule `only-launchers-start-processes`.
-import { type SpawnOptions, spawn } from "node:child_process";
+import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { delimiter, join } from "node:path";
+import type { Options } from "execa";
 import { includeNpmScripts } from "../core/env-files.ts";
 import { UnavailableError } from "../core/errors.ts";
-import { spawnSupervised } from "../core/supervisor/parent.ts";
+import { type Supervisor, spawnSupervised } from "../core/supervisor/parent.ts";
 import { withProcessMarker } from "../core/supervisor/process-identity.ts";
 import { currentSandbox } from "./current.ts";
 import { findUnguardedProgram } from "./guard/programs.ts";
@@ -45,10 +46,16 @@ export function runsOnlyNode(command: readonly string[], cwd: string): boolean {
 }
 
 /** Spawns a user's program so that it and all its descendants, even daemons, are killed when the run ends. */
-export const spawnUserProgram: typeof spawnSupervised = (supervisor, file, args, options) => {
+export function spawnUserProgram(
+  supervisor: Supervisor,
+  file: string,
+  args: readonly string[],
+  options: Options,
+): ChildProcess {
   requireIsolation([file, ...args], options);
-  return withProcessMarker(supervisor.runId, () => spawnSupervised(supervisor, file, args, options), supervisor.group);
-};
+  const start = () => spawnSupervised(supervisor, file, args, options);
+  return withProcessMarker(supervisor.runId, start, supervisor.group).nodeChildProcess;
+}
 
 /** Spawns a user's program in this process's group, so that a pause or a kill of this process hits it too. */
 export const spawnUserHelper = ((file: string, args: readonly string[], options: SpawnOptions) => {

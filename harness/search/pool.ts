@@ -1,5 +1,3 @@
-import { deferred } from "../core/deferred.ts";
-
 /** Runs one schedule, usually in another process. It must queue calls that arrive while a schedule is running. */
 export type ScheduleExecutor<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
 
@@ -103,7 +101,7 @@ export async function runParallelWithOrderedResults<Schedule, Outcome>(
 }
 
 function taskOf<Schedule, Outcome>(schedule: Schedule): Task<Schedule, Outcome> {
-  const { promise: outcome, resolve: settle } = deferred<Outcome>();
+  const { promise: outcome, resolve: settle } = Promise.withResolvers<Outcome>();
   // Avoid an unhandled rejection if the search ends before awaiting this outcome.
   outcome.catch(() => {});
   return { schedule, outcome, settle };

@@ -13,7 +13,7 @@ export async function shrinkCounterexample<Schedule, Found extends { schedule: S
   let smallest = found;
   let candidates = [...smallerThan(found.schedule)];
   // After a successful step, resume at the same candidate index, because earlier candidates would mostly fail again.
-  for (let at = 0, failed = 0; failed < candidates.length; ) {
+  for (let at = 0, failed = 0; failed < candidates.length;) {
     at %= candidates.length;
     const smaller = await findAgain(candidates[at]!);
     if (smaller) [smallest, candidates, failed] = [smaller, [...smallerThan(smaller.schedule)], 0];

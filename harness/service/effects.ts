@@ -1,7 +1,6 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
-import { deferred } from "../core/deferred.ts";
 import { readIdempotencyKey } from "../core/idempotency.ts";
 import { type Database, followList, listLines, listRows } from "./effect-lists.ts";
 import { serve } from "./http.ts";
@@ -183,7 +182,7 @@ async function followFile(
   return {
     caughtUp,
     pausePolling() {
-      const { promise, resolve: wake } = deferred();
+      const { promise, resolve: wake } = Promise.withResolvers<void>();
       paused = promise;
       return wake;
     },
@@ -229,7 +228,7 @@ async function startReceiver(
   return {
     urlOf: (worker) => servers[worker]?.url,
     hang() {
-      const { promise, resolve: answer } = deferred();
+      const { promise, resolve: answer } = Promise.withResolvers<void>();
       hanging = promise;
       return answer;
     },

@@ -224,7 +224,7 @@ export function collapseRepeatedSteps({
   failedAt,
 }: Pick<ConvergeFailure, "steps" | "failedAt">): DisplayedScheduleStep[] {
   const shown: DisplayedScheduleStep[] = [];
-  for (let start = 0; start < steps.length; ) {
+  for (let start = 0; start < steps.length;) {
     const pattern = patternOf(steps[start]!);
     let end = start + 1;
     while (end < steps.length && end !== failedAt && pattern !== undefined && patternOf(steps[end]!) === pattern) end++;

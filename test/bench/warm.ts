@@ -136,7 +136,7 @@ async function withPlainGitea<Result>(gitea: string, work: (url: string) => Prom
   const service = execa("sh", ["gitea.sh", gitea], { cwd: PROGRAMS, env, reject: false, stdout: "ignore" });
   try {
     while (!(await fetch(url).catch(() => sleep(100))))
-      if (service.exitCode !== null) throw new Error(`Gitea has ended: ${(await service).stderr}`);
+      if (service.nodeChildProcess.exitCode !== null) throw new Error(`Gitea has ended: ${(await service).stderr}`);
     return await work(url);
   } finally {
     service.kill("SIGKILL");

@@ -6,6 +6,7 @@ import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 import { type Page, readPage } from "../documentation/page.ts";
+import { findTool } from "../tools/find-tool.ts";
 
 /** The compatibility tests access a package only as its users do: through the entry points in its package.json. */
 
@@ -56,7 +57,9 @@ export function linkPackage(root: string, project: string): void {
   mkdirSync(join(project, "node_modules"), { recursive: true });
   writeFileSync(join(project, "package.json"), '{ "type": "module" }\n');
   symlinkSync(root, join(project, "node_modules/holdfast"));
-  for (const name of ["bullmq", "ioredis", "pg", "vitest", "zod"])
+  // A stored schedule belongs to the libraries that the project had. test/tools keeps their versions.
+  for (const name of ["bullmq", "ioredis"]) symlinkSync(findTool(name), join(project, "node_modules", name));
+  for (const name of ["pg", "vitest", "zod"])
     symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
 }
 

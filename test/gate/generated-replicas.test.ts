@@ -12,7 +12,7 @@ const FLAWS = {
   driftGuard: "skips the change",
 };
 const hasFlaw = (recipe) => Object.entries(FLAWS).some(([axis, flaw]) => recipe[axis] === flaw);
-const RECIPES = drawRecipes(300, 1);
+const RECIPES = await drawRecipes(300, 1);
 const SAMPLE = [...RECIPES.filter(hasFlaw).slice(0, 6), ...RECIPES.filter((recipe) => !hasFlaw(recipe)).slice(0, 3)];
 
 test("a generated sync app fails one of the independent reference scenarios if and only if it has a planted bug", async () => {

@@ -308,9 +308,7 @@ testRedis({ server: "simulated", username: "app", password: "secret", tls: true 
   const flags =
     "--module commonjs --moduleResolution node10 --ignoreDeprecations 6.0 --target es2021 --strict --skipLibCheck";
   const types = ["--typeRoots", resolve("node_modules/@types"), "--types", "node", "--ignoreConfig"];
-  expect((await node(resolve("node_modules/typescript/bin/tsc"), ...flags.split(" "), ...types, "use.ts")).stdout).toBe(
-    "",
-  );
+  expect((await node(findTool("typescript/bin/tsc"), ...flags.split(" "), ...types, "use.ts")).stdout).toBe("");
   expect(await node("use.js")).toMatchObject({ stdout: "PONG function", stderr: "" });
 });
 

@@ -28,7 +28,7 @@ function newRunId(): string {
 }
 
 function orchestrator(mode: "own" | "close"): ChildProcessByStdio<Writable, Readable, null> {
-  const args = ["--import", "jiti/register", fixture, newRunId(), mode];
+  const args = [fixture, newRunId(), mode];
   return spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
 }
 
@@ -97,7 +97,7 @@ describe("the cleanup supervisor", () => {
   it("close() cleans nothing if all resources were unregistered, and is idempotent", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     const child = spawnSupervised(supervisor, "true", [], { stdio: "ignore" });
-    await until(() => child.exitCode !== null);
+    await child;
     expect(await supervisor.close()).toEqual({ killed: [], removed: [], failed: [] });
     expect(await supervisor.close()).toEqual({ killed: [], removed: [], failed: [] });
     expect(gone(supervisor.pid)).toBe(true);

@@ -86,7 +86,11 @@ function makeProject(extension, runner) {
 test.each([
   ["node --test", "mjs", "node:test"],
   ["node node_modules/mocha/bin/mocha.js --timeout 0 --parallel --jobs 2 api.test.js", "js", undefined],
-  ["node node_modules/jest/bin/jest.js --testTimeout 200000 --transform={} --no-cache", "js", undefined],
+  [
+    "node --experimental-vm-modules node_modules/jest/bin/jest.js --testTimeout 200000 --transform={} --no-cache",
+    "js",
+    undefined,
+  ],
   ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool forks", "mjs", "vitest"],
   ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool threads", "mjs", "vitest"],
 ])(

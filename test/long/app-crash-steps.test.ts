@@ -99,7 +99,10 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
       cwd: home,
       reject: false,
     });
-    run.stderr.on("data", (text) => /crash [3-9] of|confirming/.test(text) && !run.killed && run.kill("SIGINT"));
+    run.stderr.on(
+      "data",
+      (text) => /crash [3-9] of|confirming/.test(text) && !run.nodeChildProcess.killed && run.kill("SIGINT"),
+    );
     const { exitCode, stdout } = await run;
     expect([exitCode, stdout]).toEqual([130, expect.stringMatching(/EVAL.*lost\s+not.confirmed/)]);
   });

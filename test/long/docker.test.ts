@@ -41,7 +41,9 @@ test.each(["single", "replicated", "redlock"])(
       server.stdout.on("data", (text) => {
         log += text;
       });
-      await until(() => /Ready to accept connections|FATAL|Bad directive/.test(log) || server.exitCode !== null);
+      await until(
+        () => /Ready to accept connections|FATAL|Bad directive/.test(log) || server.nodeChildProcess.exitCode !== null,
+      );
       expect(log).toMatch(/Ready to accept connections/);
     }
   },

@@ -16,7 +16,7 @@ const BEHIND_A_LOCK = {
 
 // Which races the independent check observes depends on timing, but Holdfast must fail every service in which it observes one.
 test("harness app fails exactly those randomly generated services that have a race condition, including all that an independent test catches", async () => {
-  const answers = await judgeServices([...drawRecipes(10, 1), BEHIND_A_LOCK]);
+  const answers = await judgeServices([...(await drawRecipes(10, 1)), BEHIND_A_LOCK]);
   expect(answers.filter(isMissed)).toEqual([]);
   expect(answers.filter(({ verdict }) => verdict === "FAILED").map(({ recipe }) => recipe.name)).toEqual([
     ...RACY,

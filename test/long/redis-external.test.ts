@@ -147,7 +147,7 @@ describe("an external Redis server", () => {
     const url = `rediss://127.0.0.1:${port}`;
     expect((await failure(url)).message).toMatch(/self-signed certificate.*NODE_EXTRA_CA_CERTS/);
     const fixture = join(import.meta.dirname, "../fixtures/redis/external.ts");
-    const output = execFileSync(process.execPath, ["--import", "jiti/register", fixture, url], {
+    const output = execFileSync(process.execPath, [fixture, url], {
       env: { ...process.env, NODE_EXTRA_CA_CERTS: cert },
       encoding: "utf8",
     });

@@ -58,7 +58,7 @@ describe.runIf(hasApt(thisMachine()))("a private Redis installation made from ap
 
   it("is never left half-installed after a kill, and the next run removes its temporary files", async () => {
     const fixture = join(import.meta.dirname, "../fixtures/redis/find.ts");
-    const child = spawn(process.execPath, ["--import", "jiti/register", fixture], {
+    const child = spawn(process.execPath, [fixture], {
       env: withoutRedis({ HOLDFAST_CACHE: cache }).env,
       stdio: "ignore",
       detached: true,

@@ -215,7 +215,7 @@ describe("a Redis server started by Holdfast", () => {
 
   it("is removed with its folder when the main process is killed, even while paused", async () => {
     const fixture = join(import.meta.dirname, "../fixtures/redis/orchestrator.ts");
-    const child = spawn(process.execPath, ["--import", "jiti/register", fixture, `${supervisor.runId}-child`], {
+    const child = spawn(process.execPath, [fixture, `${supervisor.runId}-child`], {
       stdio: ["ignore", "pipe", "inherit"],
     });
     const [line] = await once(createInterface({ input: child.stdout }), "line");

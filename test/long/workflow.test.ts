@@ -27,7 +27,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
   // Replace `npm ci` with a link to this repository's packages, so that no registry is needed.
   const install = `ln -sfn ${resolve("node_modules")} node_modules`;
   const offline = (script) => script.replaceAll("npx --no-install harness", `node ${bin}`).replace("npm ci", install);
-  const files = { ".gitignore": "node_modules\nharness-results", "package-lock.json": "{}", ".nvmrc": "22" };
+  const files = { ".gitignore": "node_modules\nharness-results", "package-lock.json": "{}", ".nvmrc": "26" };
   for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
   git("init", "-q", "-b", "trunk");
   commit(1);

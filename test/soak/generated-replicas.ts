@@ -43,7 +43,7 @@ export async function soakGeneratedReplicas(args: string[]): Promise<number> {
   const seed = Number(values.seed);
   const broken: Answer[] = [];
   const sound: Answer[] = [];
-  for (const [index, recipe] of drawRecipes(Number(values.designs), seed).entries()) {
+  for (const [index, recipe] of (await drawRecipes(Number(values.designs), seed)).entries()) {
     const answer = await judgeDesign(recipe, seed + index, values.schedules ? Number(values.schedules) : undefined);
     const { status, witnesses, schedules } = answer;
     (witnesses.length > 0 ? broken : sound).push(answer);

@@ -94,7 +94,7 @@ export async function soakGeneratedServices(args: string[]): Promise<number> {
   });
   const answers: Answer[] = [];
   // Each run has only one kind of fixtures, so that a kind that Holdfast cannot handle does not affect the others.
-  const recipes = drawRecipes(Number(values.services), Number(values.seed));
+  const recipes = await drawRecipes(Number(values.services), Number(values.seed));
   for (const alike of groupBy(recipes, ({ fixtures }) => fixtures).values())
     while (alike.length > 0)
       for (const answer of await judgeServices(alike.splice(0, SERVICES_OF_A_RUN), values.bin)) {

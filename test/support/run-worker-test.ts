@@ -27,7 +27,10 @@ export async function runWorkerTest(options: string[], command: string, interrup
     ...command.split(" "),
   ];
   const run = startHarness(words, resolve("test/fixtures/jobs"));
-  run.stderr.on("data", (text) => interruptAt?.test(String(text)) && !run.killed && run.kill("SIGTERM"));
+  run.stderr.on(
+    "data",
+    (text) => interruptAt?.test(String(text)) && !run.nodeChildProcess.killed && run.kill("SIGTERM"),
+  );
   const { exitCode, stdout, stderr } = await run;
   const result = exitCode === 64 ? undefined : JSON.parse(readFileSync(join(out, "latest/result.json"), "utf8"));
   const rows = result?.worker?.rows.map(({ state, outcome }) => `${state}: ${outcome.replace(/ at step.*/, "")}`);

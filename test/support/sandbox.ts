@@ -39,7 +39,7 @@ export async function carelessProject(files, packages = []) {
   onTestFinished(() => void [socket.close(), udp.close()]);
   await once(udp.bind(0, "127.0.0.1"), "listening");
   const running = execa("sleep", ["3600"], { reject: false });
-  running.on("exit", () => arrived.add("signal"));
+  running.nodeChildProcess.on("exit", () => arrived.add("signal"));
   onTestFinished(() => void running.kill());
   const careless = `import { spawnSync } from "node:child_process";
 import { createSocket } from "node:dgram";

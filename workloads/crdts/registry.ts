@@ -120,7 +120,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     summary:
       "automerge 3: maps, a list, a string, a counter, synced by saved documents, by changes, and by the sync protocol",
     module: "crdts/libraries/automerge",
-    needsPackage: "@automerge/automerge@3.5.0",
+    needsPackage: "@automerge/automerge@3.6.0",
     family: "library",
     expected: "correct",
     found:
@@ -131,7 +131,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     summary:
       "loro 1: a map, lists, a string, a tree, a counter, synced by full and shallow snapshots, by updates, and as JSON",
     module: "crdts/libraries/loro",
-    needsPackage: "loro-crdt@1.17.1",
+    needsPackage: "loro-crdt@1.21.4",
     family: "library",
     expected: "correct",
     found: "an undo may remove another replica's value (UNDO), until version 1.20",

@@ -173,7 +173,7 @@ export const lockRegistry: readonly LockRegistryEntry[] = [
     summary: "BullMQ 6's built-in job lock, with no additional lock",
     module: "locks/controls#none",
     family: "npm",
-    needsPackage: "bullmq@6.7.0",
+    needsPackage: "bullmq@6.9.14",
     queue: "bullmq",
   },
   ...brokenLocks,

@@ -20,7 +20,7 @@ import { BULLMQ_ATTEMPTS } from "../../harness/contracts/queue.ts";
 import { loadPackage } from "../load-package.ts";
 import { connectNode } from "../locks/support.ts";
 
-export const bullmqPackage: NeededPackage = { name: "bullmq", version: "6.7.0" };
+export const bullmqPackage: NeededPackage = { name: "bullmq", version: "6.9.14" };
 
 type BullmqJob = Job<QueuedJob>;
 

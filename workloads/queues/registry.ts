@@ -16,7 +16,7 @@ export const queueRegistry: readonly QueueRegistryEntry[] = [
     summary:
       "BullMQ's Worker class (version 6) with its job locks and stalled jobs; a job is acknowledged when its handler returns",
     module: "queues/bullmq#bullmq",
-    needsPackage: "bullmq@6.7.0",
+    needsPackage: "bullmq@6.9.14",
     ack: ["after"],
     options: bullmqOptions,
   },
@@ -25,7 +25,7 @@ export const queueRegistry: readonly QueueRegistryEntry[] = [
     summary:
       "BullMQ 6 with manual job fetching and completion, so that a job can be acknowledged while its lock is held",
     module: "queues/bullmq#bullmq-manual",
-    needsPackage: "bullmq@6.7.0",
+    needsPackage: "bullmq@6.9.14",
     ack: ["inside", "after"],
     options: bullmqOptions,
   },

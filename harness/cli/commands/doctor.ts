@@ -17,6 +17,7 @@ import { withExternalServer } from "../../redis/topologies/external.ts";
 import { findNamespaceLauncher } from "../../sandbox/namespaces.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
+import { OLDEST_NODE } from "../oldest-node.ts";
 
 const group = "Output";
 const servers = "Redis";
@@ -156,12 +157,9 @@ function examineSandbox(): DoctorFinding {
     : { topic: "sandbox", state: "fine", text: "programs in any language can be isolated" };
 }
 
-const oldestNode = [20, 19] as const;
-
 export function examineNode(running: string = process.versions.node): DoctorFinding {
-  const [major = 0, minor = 0] = running.split(".").map(Number);
-  const isOld = major < oldestNode[0] || (major === oldestNode[0] && minor < oldestNode[1]);
-  const text = isOld ? `${running}: ${oldestNode.join(".")} or later is needed` : running;
+  const isOld = Number.parseInt(running, 10) < OLDEST_NODE;
+  const text = isOld ? `${running}: ${OLDEST_NODE} or later is needed` : running;
   return { topic: "node", state: isOld ? "missing" : "fine", text, facts: { version: running } };
 }
 

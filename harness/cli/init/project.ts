@@ -1,8 +1,10 @@
 // What a workflow must know of the project that it tests.
+
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { readManifest } from "../../commands/manifest.ts";
 import { tryRunGit } from "../../commands/version.ts";
+import { OLDEST_NODE } from "../oldest-node.ts";
 
 export interface Project {
   /** The top of the repository. All other paths are relative to it. */
@@ -91,17 +93,13 @@ function findVersionFile(folder: string): string | undefined {
   return names.map((name) => join(folder, name)).find((file) => existsSync(file));
 }
 
-const OLDEST_NODE = { major: 20, minor: 19 };
-
 /** Whether `actions/setup-node` would install a Node on which Holdfast does not run. It takes the newest version that a range allows. */
 function pinsOlderNode(file: string): boolean {
   const { volta, engines } = readManifest(dirname(file));
   const pinned =
     basename(file) === "package.json" ? (Object(volta).node ?? Object(engines).node) : readFileSync(file, "utf8");
   const newest = String(pinned).split("||").at(-1)!.trim();
-  const [, operator, major, minor] = /^([\^~=v]*)(\d+)(?:\.(\d+))?/.exec(newest) ?? [];
-  if (Number(major) !== OLDEST_NODE.major) return Number(major) < OLDEST_NODE.major;
-  return operator !== "^" && Number(minor) < OLDEST_NODE.minor;
+  return Number(/^[\^~=v]*(\d+)/.exec(newest)?.[1]) < OLDEST_NODE;
 }
 
 /** The user is likely on a branch of their own, so that one comes last. */

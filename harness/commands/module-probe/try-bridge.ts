@@ -1,6 +1,5 @@
 import { extname } from "node:path";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
-import { deferred } from "../../core/deferred.ts";
 import { messageOf } from "../../core/errors.ts";
 import { readModuleSource } from "../../core/text-file.ts";
 import { awaitWithIdleTimeout, createFailureChannel, TIMED_OUT } from "../../core/waiting.ts";
@@ -34,7 +33,7 @@ export async function probeNonJavaScriptLock(
       `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,
     );
 
-  const { promise: connected, resolve } = deferred<true>();
+  const { promise: connected, resolve } = Promise.withResolvers<true>();
   const nodes = [{ host: "127.0.0.1", port: await startStubRedis(() => resolve(true)), db: 0 }];
   const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
   const { broken, breakWith } = createFailureChannel();

@@ -285,7 +285,7 @@ export class LinePipe {
   ask(line: string): string {
     const bytes = Buffer.from(`${line}\n`);
     // `writeSync` may write only a part of the bytes.
-    for (let at = 0; at < bytes.length; ) at += writeSync(this.input, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(this.input, bytes, at);
     return this.readLine();
   }
 

@@ -5,8 +5,7 @@ import { getOrCompute } from "../../core/remembered.ts";
 
 /** The part of the database API that better-sqlite3 and `node:sqlite` have in common. */
 export interface NativeDatabase {
-  /** Absent in `node:sqlite` before Node 22.13. */
-  function?(name: string, options: object, implementation: (...args: unknown[]) => unknown): unknown;
+  function(name: string, options: object, implementation: (...args: unknown[]) => unknown): unknown;
   prepare(sql: string): Statement;
 }
 
@@ -67,10 +66,10 @@ export function useDeviceClock(database: NativeDatabase, Database: NativeDatabas
   // Register the overrides as deterministic, because SQLite allows only such functions in an index. It still calls them on each
   // execution of a statement.
   for (const [name, builtIn] of [...names, ...Object.entries(FUNCTION_BY_KEYWORD)])
-    database.function?.(name, { ...FUNCTION_OPTIONS, deterministic: true }, (...args) =>
+    database.function(name, { ...FUNCTION_OPTIONS, deterministic: true }, (...args) =>
       callBuiltIn(builtIn, withDeviceTime(builtIn, args)),
     );
-  database.function?.("random", FUNCTION_OPTIONS, () => randomBytes(8).readBigInt64BE());
-  database.function?.("randomblob", FUNCTION_OPTIONS, (size) => randomBytes(Math.max(1, Number(size) || 1)));
+  database.function("random", FUNCTION_OPTIONS, () => randomBytes(8).readBigInt64BE());
+  database.function("randomblob", FUNCTION_OPTIONS, (size) => randomBytes(Math.max(1, Number(size) || 1)));
   return database;
 }

@@ -147,7 +147,7 @@ export class SocketEnd extends EventEmitter {
 
   #toBinaryType(data: string | Uint8Array): unknown {
     if (typeof data === "string") return data;
-    if (this.binaryType === "blob") return new Blob([data]);
+    if (this.binaryType === "blob") return new Blob([new Uint8Array(data)]);
     return this.binaryType === "arraybuffer" ? new Uint8Array(data).buffer : Buffer.from(data);
   }
 

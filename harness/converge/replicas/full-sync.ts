@@ -243,7 +243,7 @@ class FullSync {
     const quietRounds = application.transfer ? 1 : 2;
     try {
       await this.deliverAll();
-      for (let unchanged = 0; unchanged < (viewsAgree(replicas) ? quietRounds : MAX_SYNC_ROUNDS_WITHOUT_CHANGE); ) {
+      for (let unchanged = 0; unchanged < (viewsAgree(replicas) ? quietRounds : MAX_SYNC_ROUNDS_WITHOUT_CHANGE);) {
         const changesBefore = execution.changes;
         await this.runRound();
         if (isDone()) return true;

@@ -56,7 +56,7 @@ function* runPasses(recording: Recording, options: ShrinkOptions): Task<ShrinkRe
   const passes = [removeChunks, simplifyAllAtOnce, simplifySteps, simplifyNames, simplifyRegions, simplifyEnd];
   const lastPasses = [removeOverlaps, useEarlierMessages, removePairs, renumberFresh];
   let current = recording;
-  for (let before: Recording | undefined; before !== current && attempts.left > 0; ) {
+  for (let before: Recording | undefined; before !== current && attempts.left > 0;) {
     before = current;
     for (const pass of passes) current = yield* pass(current, attempts);
     for (const pass of lastPasses) if (current === before) current = yield* pass(current, attempts);
@@ -125,7 +125,7 @@ function* removeChunks(recording: Recording, attempts: Attempts): Task<Recording
   let current = recording;
   for (let size = Math.ceil(current.steps.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
     // Remove steps from the end first, because later steps depend on earlier ones.
-    for (let end = current.steps.length; end > 0; ) {
+    for (let end = current.steps.length; end > 0;) {
       const start = Math.max(0, end - size);
       const candidate = withSteps(current, current.steps.toSpliced(start, end - start));
       if (yield* attempts.fails(candidate)) current = candidate;
@@ -264,7 +264,7 @@ function* tryReplacingSteps(recording: Recording, steps: RecordedStep[], attempt
 function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recording> {
   let current = recording;
   for (let at = 0; at < current.steps.length; at++) {
-    for (let before: Recording | undefined; before !== current; ) {
+    for (let before: Recording | undefined; before !== current;) {
       before = current;
       const candidates = listSimplerSteps(current, current.steps[at]!, attempts.actions).map((step) => ({
         ...before!,

@@ -70,7 +70,7 @@ export async function startWorkerThread(
     {
       ...workerThreadRpcPort(worker),
       onClose(listener) {
-        worker.on("error", (error) => listener(toRefusal(error) ?? broken(endReason(error))));
+        worker.on("error", (error: Error) => listener(toRefusal(error) ?? broken(endReason(error))));
         worker.on("exit", (code) => listener(broken(`ended its thread with code ${code}`)));
       },
     },

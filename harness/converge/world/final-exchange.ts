@@ -509,7 +509,7 @@ function* deliverAllInFlight(world: World): Task<void> {
 
 function* deliverWhatCanArrive(world: World): Task<void> {
   const { mail, regions } = world;
-  for (let progress = true; progress; ) {
+  for (let progress = true; progress;) {
     progress = false;
     for (let turn = mail.inFlightCount - 1; turn >= 0; turn--) {
       // A random bit of the schedule decides whether messages are delivered oldest first or newest first.

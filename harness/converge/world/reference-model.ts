@@ -214,7 +214,7 @@ export class ReferenceModel {
 
   private release(region: number): void {
     const { words, known, received } = this;
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       for (let word = 0; word < words; word++) {
         let waiting = received[region * words + word]! & ~known[region * words + word]!;
@@ -448,7 +448,7 @@ export class ReferenceModel {
   closedPart(region: number): Int32Array {
     const { words } = this;
     const kept = this.known.slice(region * words, (region + 1) * words);
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       for (let operation = 0; operation < this.count; operation++) {
         const word = operation >>> 5;

@@ -179,14 +179,14 @@ export function spawnSupervised(
     forceKillAfterDelay: false,
   } as Options);
   // If the system rejects the call itself, execa returns a stub that emits no events, for which a caller would wait forever.
-  if (!child.spawnfile)
+  if (!child.nodeChildProcess.spawnfile)
     throw new UnavailableError(
       `The system refused to start ${file}. Check its path, its arguments and the free memory.`,
     );
   const { pid } = child;
   if (pid !== undefined) {
     supervisor.own(pid);
-    child.once("exit", () => supervisor.disown(pid));
+    child.nodeChildProcess.once("exit", () => supervisor.disown(pid));
   }
   return child;
 }

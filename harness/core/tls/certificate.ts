@@ -1,4 +1,4 @@
-import { generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign, X509Certificate } from "node:crypto";
+import { generateKeyPairSync, type KeyObject, randomBytes, sign, X509Certificate } from "node:crypto";
 import { AsnConvert, OctetString } from "@peculiar/asn1-schema";
 import * as x509 from "@peculiar/asn1-x509";
 
@@ -15,7 +15,9 @@ export interface Certificate {
   cert: string;
 }
 
-interface Identity extends KeyPairKeyObjectResult {
+interface Identity {
+  publicKey: KeyObject;
+  privateKey: KeyObject;
   serial: Buffer;
   name: x509.Name;
 }

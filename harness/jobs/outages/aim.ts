@@ -101,7 +101,7 @@ async function watchWorker(state: Injections, worker: HeldWorker): Promise<void>
   const stopCollecting = worker.collectHeldRequests();
   try {
     const limitNs = chooseJobWaitMs(state) * 1e6;
-    for (let freeNs = journal.now(); own().length > 0 && !ending.aborted; ) {
+    for (let freeNs = journal.now(); own().length > 0 && !ending.aborted;) {
       if (journal.now() - Math.max(freeNs, state.lastHitNs) > limitNs) break;
       await sleepUnlessAborted(POLL_MS, ending);
       if (worker.held.length > 0 || takesTurns) await observation.caughtUp();

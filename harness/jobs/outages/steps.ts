@@ -167,7 +167,7 @@ async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, nee
   // Limit the job rate to what the workers can handle. HTTP requests are not limited, because they are cheap and their responses are what is measured.
   const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
   const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
-  for (let offeredNs = 0; !signal.aborted; ) {
+  for (let offeredNs = 0; !signal.aborted;) {
     const isQueueDrained = async () =>
       needsMore() &&
       activity.workedNs() > offeredNs &&

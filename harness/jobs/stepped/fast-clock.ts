@@ -52,7 +52,7 @@ export class FastClock {
       idleMs * FAST_CLOCK_SPEED + packets * WAIT_PER_PACKET_MS >= Math.min(waitMs, FAST_WAIT_MS);
     let snapshot: Snapshot;
     do {
-      for (const endMs = performance.now() + SNAPSHOT_INTERVAL_MS; performance.now() < endMs; ) {
+      for (const endMs = performance.now() + SNAPSHOT_INTERVAL_MS; performance.now() < endMs;) {
         idleMs += await measureIdleMs(SERVER_CLOCK_INTERVAL_MS);
         testbed.clock?.advance(start.clockMs + elapsedMs() - testbed.nowMs());
         // Redis checks the timeouts of blocking reads only when it wakes up.

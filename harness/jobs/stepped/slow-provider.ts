@@ -1,7 +1,6 @@
 // Withholds a provider's reply until the worker gives up. The workers run on a fast clock, so that their timeouts cost little real time.
 
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
-import { deferred } from "../../core/deferred.ts";
 import { filterPidsWithTcpSockets, hasOneTimerThread } from "../../core/supervisor/process-details.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import { nameCall } from "../../service/providers/calls.ts";
@@ -69,7 +68,7 @@ async function withholdReply(prepared: PreparedJob, route: string, speed: number
   const { job } = prepared;
   const { testbed, recording } = job;
   const { player, traffic, processes } = testbed.deployment;
-  const reply = deferred();
+  const reply = Promise.withResolvers<void>();
   let held: HeldCall | undefined;
   await testbed.restartAt(0, { snapshot: recording.queued, speed });
   player.stubs.holdReply = async (call, isOpen) => {

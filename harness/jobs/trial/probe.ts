@@ -75,7 +75,7 @@ async function checkCronRecovery(
   /** The time that the fake clock skipped up to the last missed cron run. It counts as recovery time, because the program saw it pass. */
   let skippedMs = 0;
   // Allow two scheduled runs after the deadline, because a single missed run does not prove that the processes are stuck.
-  for (let ticksAfterBound = 0; ; ) {
+  for (let ticksAfterBound = 0; ;) {
     const { tick, lastNs } = await waitForNextCronRun(testbed, ticker);
     const { opensNs: offeredNs, dueNs } = tick;
     const resumedNs = activity.firstWorkNs(offeredNs);

@@ -68,7 +68,7 @@ async function coldRestart(service: Service, testbed: TrialTestbed, stored: Queu
 /** Keeps submitting jobs, so that a fault that should hit the same command several times gets the chance to. */
 async function retriggerFault({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
   const { traffic } = place.scene;
-  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_TRIES_TO_RETRIGGER_FAULT && leftMs() > 0; ) {
+  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_TRIES_TO_RETRIGGER_FAULT && leftMs() > 0;) {
     const before = traffic.repeatsLeft;
     if (load.canAdd()) await load.add(2 * plan.workers);
     await clock.sleep(Math.min(leftMs(), 1_000 + 2 * paceMs));

@@ -1,4 +1,5 @@
 import { Redis } from "ioredis";
+import { NO_MAINTENANCE_NOTICES } from "../../contracts/lock-adapter.ts";
 import { waitUntil } from "../../service/clock.ts";
 import { listRoles, listWorkers } from "../../service/plan.ts";
 import type { Inventory } from "../../service/virtual/inventory.ts";
@@ -31,7 +32,12 @@ export function openQueueInspector({ place }: Service): QueueInspector {
   switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
   let admin: Redis | undefined;
   return inspectQueues(async () => {
-    admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on("error", () => {});
+    admin ??= new Redis({
+      host: ADMIN_HOST,
+      enableReadyCheck: false,
+      disableClientInfo: true,
+      ...NO_MAINTENANCE_NOTICES,
+    }).on("error", () => {});
     return [admin];
   });
 }

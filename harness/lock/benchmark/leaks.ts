@@ -75,6 +75,9 @@ function watchHandles(context: AsyncLocalStorage<Cycle>): () => { timers: number
 
 type Emitter = EventEmitter | EventTarget;
 
+const countListeners = (emitter: Emitter, event: string): number =>
+  getEventListeners(emitter as EventEmitter, event).length;
+
 /**
  * Lists the methods that add a listener. `once` and `prependOnceListener` are covered, because they call these. Loaded classes are
  * searched too, because ioredis copies EventEmitter's methods instead of inheriting them.
@@ -108,7 +111,7 @@ function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
           countsBefore: new Map(),
         }));
         cycles.add(cycle);
-        getOrCompute(countsBefore, event, () => getEventListeners(this, event).length);
+        getOrCompute(countsBefore, event, () => countListeners(this, event));
       }
       return Reflect.apply(add, this, [event, ...rest]);
     });
@@ -118,7 +121,7 @@ function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
     for (const restore of restores) restore();
     const shared = [...watched].filter(([, { cycles }]) => cycles.size > 1);
     return sum(shared, ([emitter, { countsBefore }]) =>
-      sum([...countsBefore], ([event, before]) => Math.max(0, getEventListeners(emitter, event).length - before)),
+      sum([...countsBefore], ([event, before]) => Math.max(0, countListeners(emitter, event) - before)),
     );
   };
 }

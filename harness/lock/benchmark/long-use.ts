@@ -76,7 +76,7 @@ async function measureStall(call: () => Promise<unknown>): Promise<number | unde
   if (!clock) return undefined;
   const endMs = performance.now() + STALL_WINDOW_MS;
   const usedMs: number[] = [];
-  for (let beforeNs = clock.readNs(); performance.now() < endMs; ) {
+  for (let beforeNs = clock.readNs(); performance.now() < endMs;) {
     await call();
     await sleep(STALL_GAP_MS);
     const nowNs = clock.readNs();

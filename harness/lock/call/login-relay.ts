@@ -68,7 +68,7 @@ function relay(client: Socket, node: LockNode): void {
 async function greet(server: Socket, commands: readonly string[][]): Promise<void> {
   for (const command of commands) server.write(encodeRequest(command));
   const wanted = "+OK\r\n".repeat(commands.length);
-  for (let replies = ""; replies !== wanted; ) {
+  for (let replies = ""; replies !== wanted;) {
     await once(server, "readable");
     replies += server.read() ?? "!";
     if (!wanted.startsWith(replies)) throw new Error("the server refused the handshake");

@@ -261,7 +261,7 @@ function arrivalTimesUs({ roundMs, perMinute, arrivals }: ArrivalShape, random: 
   const gapUs = 60e6 / perMinute;
   const drawGap = randomExponential.source(() => random.float())(1 / gapUs);
   const times: number[] = [];
-  for (let atUs = arrivals === "constant" ? gapUs / 2 : drawGap(); atUs < endUs; ) {
+  for (let atUs = arrivals === "constant" ? gapUs / 2 : drawGap(); atUs < endUs;) {
     times.push(Math.floor(atUs));
     atUs = arrivals === "constant" ? (times.length + 0.5) * gapUs : atUs + drawGap();
   }

@@ -1,5 +1,4 @@
 import { createServer, type Server, type Socket } from "node:net";
-import { deferred } from "../../core/deferred.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { appendTextToFile } from "../../core/storage-error.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
@@ -293,7 +292,7 @@ interface RemoteWorkerOptions {
 /** A worker process of another host, as the orchestrator sees it. */
 class RemoteWorker implements ProcessHandle {
   readonly pid = undefined;
-  private readonly exitSignal = deferred<WorkerExit>();
+  private readonly exitSignal = Promise.withResolvers<WorkerExit>();
   readonly exited = this.exitSignal.promise;
   readonly port: ProcessHandle["port"] = {
     send: (message) => this.send(message as object),

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
-import { deferred } from "../../core/deferred.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { WorkerAssignment } from "../messages.ts";
@@ -77,7 +76,7 @@ async function connectWithin({ host, port, waitMs, signal }: JoinOptions): Promi
 }
 
 class JoinedRun {
-  private readonly completion = deferred();
+  private readonly completion = Promise.withResolvers<void>();
   readonly over = this.completion.promise;
   private readonly socket: Socket;
   private readonly options: JoinOptions;

@@ -39,7 +39,7 @@ export function readEffectLog({ host, port, db, password }: LockNode): EffectLog
     },
     async entries() {
       const entries: EffectLogEntry[] = [];
-      for (let after = "-"; ; ) {
+      for (let after = "-"; ;) {
         const page = await client.xrange(effectLogKeys.log, after, "+", "COUNT", PAGE);
         for (const [, fields] of page) entries.push(parseEntry(fields));
         if (page.length < PAGE) return entries;

@@ -1,7 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { deferred } from "../../core/deferred.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -219,7 +218,7 @@ class RoundScheduler {
     const { options, plannedRounds } = this;
     const armRound = plannedRounds[index] as PlannedArmRound;
     workers.broken.catch(options.breakOff);
-    const [loadBegan, loadEnded] = [deferred(), deferred()];
+    const [loadBegan, loadEnded] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     this.loadsEnded.push(loadEnded.promise);
     const onPhase = (phase: ArmRoundPhase): void => {
       options.onProgress({ phase, armRound, total: plannedRounds.length });

@@ -1,6 +1,5 @@
 import { isBridged } from "../../contracts/module-ref.ts";
 import { RpcChannel, type RpcPort } from "../../core/channel.ts";
-import { deferred } from "../../core/deferred.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { requirePosixSignals } from "../../core/platform.ts";
@@ -115,7 +114,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
   connected.onBreach = onBreach;
   const { pid, channel } = connected;
   const { path } = assignment.arm.lock;
-  const { promise: givenBack, resolve: giveBack } = deferred<WorkerExit>();
+  const { promise: givenBack, resolve: giveBack } = Promise.withResolvers<WorkerExit>();
   let isRecycled = false;
   const exited = Promise.race([connected.exited, givenBack]);
 

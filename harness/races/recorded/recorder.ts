@@ -253,7 +253,7 @@ export class Recorder {
   private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
     const { read, write } = LONG_POLL_THRESHOLD_MS;
     const ended = end.then(() => true);
-    for (let idleForMs = 0; !(await awaitWithTimeout(read, ended, () => false)); ) {
+    for (let idleForMs = 0; !(await awaitWithTimeout(read, ended, () => false));) {
       if (await this.deployment.processes.isIdle()) idleForMs += read;
       if (idleForMs >= (isReadMethod(method) ? read : write)) return await awaitWithTimeout(0, ended, () => false);
     }

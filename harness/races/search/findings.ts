@@ -288,7 +288,7 @@ async function reproduceViolation(
   first: Violation,
   times: number,
 ): Promise<ConfirmedViolation | undefined> {
-  for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_FAILED_REPRODUCTIONS : 0); ) {
+  for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_FAILED_REPRODUCTIONS : 0);) {
     const judged = await runAndCheckSchedule(profiler, schedule, { isForReport: true });
     const violation = findViolation(profiler, judged);
     if (violation?.property !== first.property) misses += 1;

@@ -177,7 +177,7 @@ export class VirtualTestbed implements Testbed {
     // Do not wait for locks to expire when this simulation drives real processes (`replay --real`), because that would take hours.
     if (this.scene.steering) return;
     const { firstMs, leastMs, maxMs, mostCommands } = LOCK_EXPIRY_WAITS;
-    for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs); ) {
+    for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs);) {
       const stepMs = Math.max(firstMs, waitedMs);
       await this.sim.sleep(stepMs);
       waitedMs += stepMs;

@@ -146,7 +146,7 @@ export class JobDeliveryController implements JobDelivery {
     const { traffic, processes, waits } = this.parts;
     const workers = processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
-    for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + withinMs; performance.now() < endMs;) {
       // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous command has completed, so the check is current.
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();

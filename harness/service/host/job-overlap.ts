@@ -98,7 +98,7 @@ export class JobOverlapper {
   private async finishTaking(): Promise<void> {
     const { traffic, processes, data, signal } = this.parts;
     const workers = processes.listWorkerNames("first");
-    for (const endMs = performance.now() + OFFER_MS.second * measureSlowdown(); performance.now() < endMs; ) {
+    for (const endMs = performance.now() + OFFER_MS.second * measureSlowdown(); performance.now() < endMs;) {
       const passNext = traffic.gate.findNext(workers);
       const jobs = await readKnownJobs(data, new Map());
       if (jobs.some(isRunning)) break;

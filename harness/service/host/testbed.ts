@@ -231,7 +231,7 @@ export class RealTimeTestbed implements Testbed {
     await processes.waitUntilIdle();
     await this.awaitPolls(endMs);
     await this.deliveries.completion.awaitDelayedJobs();
-    for (let work = -1; backgroundMs > 0 && work < traffic.workCount && performance.now() < endMs; ) {
+    for (let work = -1; backgroundMs > 0 && work < traffic.workCount && performance.now() < endMs;) {
       work = traffic.workCount;
       const untilMs = performance.now() + 1.2 * backgroundMs + 5;
       while (performance.now() < untilMs && !this.deliveries.haveEnded)
@@ -314,7 +314,7 @@ export class RealTimeTestbed implements Testbed {
     const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
     if (leftMs > 0) yield leftMs;
     const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS) : 0;
-    for (let waitedMs = 0; waitedMs < limitMs; ) {
+    for (let waitedMs = 0; waitedMs < limitMs;) {
       const stepMs = Math.min(limitMs - waitedMs, Math.max(RECOVERY_POLL_MS, waitedMs));
       await this.sleep(stepMs);
       waitedMs += stepMs;

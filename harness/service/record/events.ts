@@ -263,13 +263,7 @@ export type CommandEvent = OtherEvent<"trace"> & { job: string };
 
 /** Faults are not among these. `faultWindows` reads them, as for a lock. */
 export type AppEvent =
-  | Mark
-  | WorkerEvent
-  | OtherEvent<"arrive" | "sample">
-  | AnswerEvent
-  | EffectEvent
-  | LockEvent
-  | CommandEvent;
+  Mark | WorkerEvent | OtherEvent<"arrive" | "sample"> | AnswerEvent | EffectEvent | LockEvent | CommandEvent;
 
 function findSchema({ op, outcome = "" }: HistoryEvent): z.ZodType<object> | undefined {
   const [schemas, name] =

@@ -48,7 +48,7 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
     });
   let words = command.length === 1 ? split(command[0]!) : [...command];
   let folder = cwd;
-  for (let nested = 0; nested <= MAX_NESTED_SCRIPTS; ) {
+  for (let nested = 0; nested <= MAX_NESTED_SCRIPTS;) {
     const [first = "", ...rest] = words;
     const [, name, value] = /^([A-Za-z_]\w*)=(.*)$/s.exec(first) ?? [];
     const program = basename(first);

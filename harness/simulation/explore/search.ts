@@ -5,7 +5,6 @@
 import { availableParallelism } from "node:os";
 import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { COMMAND_FAULTS, type CommandFaultName, SEARCH_FAULTS } from "../../contracts/search-faults.ts";
-import { deferred } from "../../core/deferred.ts";
 import type { ConfirmedViolation, FaultSearchResult, SearchOptions } from "../../search/explored.ts";
 import {
   describeTooFewSchedules,
@@ -358,7 +357,7 @@ class Search {
   private runners(faultFree: FaultSchedule) {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
       this.runIn(process, schedule, findOrder(schedule));
-    const { promise: wanted, resolve: addCores } = deferred();
+    const { promise: wanted, resolve: addCores } = Promise.withResolvers<void>();
     const cores = Math.min(this.options.cores ?? availableParallelism(), SCHEDULE_LOOKAHEAD / 2);
     const others = Array.from({ length: cores - 1 }, async () => {
       await wanted;

@@ -52,7 +52,7 @@ function makePrivateKey(type: string, options: PairOptions): KeyObject | undefin
   return key ? crypto.createPrivateKey({ key, format: "jwk" }) : undefined;
 }
 
-function makeCurveKey({ namedCurve }: PairOptions): crypto.JsonWebKey | undefined {
+function makeCurveKey({ namedCurve }: PairOptions): crypto.webcrypto.JsonWebKey | undefined {
   const curve = findCurve(namedCurve);
   if (!curve) return undefined;
   const [name, [crv, size]] = curve;
@@ -65,7 +65,10 @@ function makeCurveKey({ namedCurve }: PairOptions): crypto.JsonWebKey | undefine
   return { kty: "EC", crv, d: secret.toString("base64url"), x, y };
 }
 
-function makeRsaKey({ modulusLength: bits = 0, publicExponent = 65_537 }: PairOptions): crypto.JsonWebKey | undefined {
+function makeRsaKey({
+  modulusLength: bits = 0,
+  publicExponent = 65_537,
+}: PairOptions): crypto.webcrypto.JsonWebKey | undefined {
   if (bits < 512 || bits % 16 !== 0) return undefined;
   const e = BigInt(publicExponent);
   const [p, q] = [findPrime(bits / 2, e), findPrime(bits / 2, e)];

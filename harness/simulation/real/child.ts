@@ -22,7 +22,8 @@ export class RealProcess implements StagedProcess {
   constructor(supervisor: Supervisor, preparation: Preparation) {
     const entry = resolveDistFile("harness/simulation/real/program/entry.js");
     this.child = spawnUserProgram(supervisor, process.execPath, ["--no-warnings", entry], {
-      stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
+      stdio: ["pipe", "pipe", "pipe", "pipe", "pipe"],
+      ipc: true,
       serialization: "json",
     });
     // Pause the child's output until `launch` attaches its listeners. Otherwise execa would discard it.

@@ -85,7 +85,7 @@ const bytesOf = (view: unknown): Uint8Array => {
 export function filesOfStage(descriptor: number): FileCalls {
   const read = (length: number) => {
     const bytes = Buffer.alloc(length);
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       const count = readSync(descriptor, bytes, at, length - at, null);
       // The parent has closed the pipe, so the run is over.
       if (count === 0) process.exit(1);
@@ -95,7 +95,7 @@ export function filesOfStage(descriptor: number): FileCalls {
   };
   const ask = (call: Call): Answer => {
     const bytes = frame(call);
-    for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(descriptor, bytes, at);
     return deserialize(read(read(LENGTH_BYTES).readUInt32BE()));
   };
   return (name, args, real) => {

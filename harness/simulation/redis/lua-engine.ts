@@ -166,7 +166,7 @@ export class LuaEngine {
   #call(start: number): string {
     const heap = this.#heap;
     const words: string[] = [];
-    for (let at = start + 4, count = heap.readUInt32LE(start); words.length < count; ) {
+    for (let at = start + 4, count = heap.readUInt32LE(start); words.length < count;) {
       const end = at + 4 + heap.readUInt32LE(at);
       words.push(heap.toString("latin1", at + 4, end));
       at = end;

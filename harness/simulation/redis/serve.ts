@@ -140,7 +140,7 @@ export class ServedModel {
     );
     const unlessPaused = (run: () => void) => (this.#held ? this.#held.push(run) : run());
     this.#sockets.add(socket);
-    socket.on("data", (bytes) => unlessPaused(() => connection.receive(bytes)));
+    socket.on("data", (bytes: Buffer) => unlessPaused(() => connection.receive(bytes)));
     // Ignore socket errors such as a client's reset. The `close` event follows and cleans up.
     socket.on("error", () => {});
     socket.on("close", () => {

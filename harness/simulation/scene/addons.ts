@@ -1,4 +1,3 @@
-import { deferred } from "../../core/deferred.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
@@ -96,7 +95,7 @@ function compute(native: Call, self: unknown, args: unknown[]): unknown {
     const result = Reflect.apply(native, self, args);
     return result instanceof Promise ? confinement.awaitRealWork(result) : result;
   }
-  const { promise: finished, resolve: finish } = deferred<unknown[]>();
+  const { promise: finished, resolve: finish } = Promise.withResolvers<unknown[]>();
   const result = Reflect.apply(native, self, [...args.slice(0, -1), (...values: unknown[]) => finish(values)]);
   void confinement.awaitRealWork(finished).then((values) => callback(...values));
   return result;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
-import { deferred } from "../../core/deferred.ts";
+import { NO_MAINTENANCE_NOTICES } from "../../contracts/lock-adapter.ts";
 import { MapReply, OK, type Reply } from "../../redis/resp.ts";
 import { commandHasFlag, parseInteger, READ_ONLY, Wait } from "../redis/commands/command.ts";
 import { infoOf, NotSimulatedError, type ServerCommand } from "../redis/commands/server.ts";
@@ -64,7 +64,7 @@ export class ReplicatingNode {
 
   /** Suspends replication to this replica. Returns a function that resumes it. */
   lag(): () => void {
-    const { promise: lag, resolve: end } = deferred<void>();
+    const { promise: lag, resolve: end } = Promise.withResolvers<void>();
     this.lags.add(lag);
     return () => {
       this.lags.delete(lag);
@@ -177,6 +177,12 @@ function replyWhen(isReady: () => boolean, reply: () => Reply, timeoutMs = 0): R
 
 /** Connects the current simulated server to another one. On a disconnect, pending commands fail instead of being resent. */
 export function connectServers(port: number, retryMs: number): Redis {
-  const link = new Redis({ port, enableReadyCheck: false, maxRetriesPerRequest: 0, retryStrategy: () => retryMs });
+  const link = new Redis({
+    port,
+    enableReadyCheck: false,
+    maxRetriesPerRequest: 0,
+    retryStrategy: () => retryMs,
+    ...NO_MAINTENANCE_NOTICES,
+  });
   return link.on("error", () => {});
 }

@@ -1,5 +1,6 @@
 import { Redis } from "ioredis";
 import type { PlannedFault } from "../../contracts/fault.ts";
+import { NO_MAINTENANCE_NOTICES } from "../../contracts/lock-adapter.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
@@ -98,7 +99,7 @@ export async function topologyOf(
     servers.map(async (server) => {
       const { port } = server;
       const connectAdmin = () => {
-        const client = new Redis({ port, maxRetriesPerRequest: null });
+        const client = new Redis({ port, maxRetriesPerRequest: null, ...NO_MAINTENANCE_NOTICES });
         client.on("error", () => {});
         return client;
       };

@@ -2,7 +2,6 @@ import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
 import type { Callee } from "../../traffic/places/caller.ts";
-import { replace } from "../node/escapes.ts";
 import { currentSimulation } from "./current-simulation.ts";
 import { type Callback, Immediate, Timeout, timersById } from "./timers.ts";
 
@@ -98,7 +97,6 @@ export function replaceTimers(): void {
   Object.defineProperty(replaced.setImmediate, promisify.custom, { value: soon });
   Object.assign(globalThis, replaced);
   Object.assign(timers, replaced);
-  replaceEnrolledTimers();
   Object.assign(timersPromises, {
     setTimeout: sleep,
     setImmediate: soon,
@@ -120,44 +118,6 @@ export function replaceTimers(): void {
 function announced(timer: Timeout, starter: Callee): Timeout {
   currentSimulation().time.onTimer?.(timer._idleTimeout, starter);
   return timer;
-}
-
-/** An object that `timers.enroll` has made a timer. */
-interface Enrolled {
-  _idleTimeout: number;
-  _onTimeout?(): void;
-}
-
-/** Simulates the legacy `timers.enroll` API (up to Node 22), which turns any object into a timer. Old libraries such as `mysql` use it. */
-function replaceEnrolledTimers(): void {
-  if (!("enroll" in timers)) return;
-  const running = new WeakMap<Enrolled, Timeout>();
-  const stop = (item: Enrolled) => (item instanceof Timeout ? item : running.get(item))?.close();
-  const start = (item: Enrolled): Timeout | undefined => {
-    if (item instanceof Timeout) return item.refresh();
-    stop(item);
-    if (!(item._idleTimeout >= 0)) return undefined;
-    const timer = new Timeout(() => item._onTimeout?.(), item._idleTimeout, [], false);
-    running.set(item, timer);
-    // Set the fields from which `unenroll` and libraries conclude that the timer is active. In Node, `_idleStart` is never 0.
-    const startMs = Math.max(1, Math.trunc(performance.now()));
-    Object.assign(item, { _idleStart: startMs, _idleNext: item, _idlePrev: item, _destroyed: false });
-    return timer;
-  };
-  for (const name of ["enroll", "unenroll"]) {
-    replace(timers, name, ([item], real) => {
-      stop(item as Enrolled);
-      return real();
-    });
-  }
-  for (const name of ["active", "_unrefActive"]) {
-    const real = Reflect.get(timers, name) as (item: object) => void;
-    replace(timers, name, ([item]) => {
-      // Call the original with an empty object, which only emits Node's deprecation warning.
-      real({});
-      start(item as Enrolled)?.[name === "active" ? "ref" : "unref"]();
-    });
-  }
 }
 
 interface TimerOptions {

@@ -266,7 +266,7 @@ export class VirtualTime {
 }
 
 /**
- * Node's undocumented function that drains the `nextTick` and promise queues. It is the same in Node 20 to 26. Where it is missing,
+ * Node's undocumented function that drains the `nextTick` and promise queues. Where it is missing,
  * each event runs in a separate `setImmediate`, because Node drains both queues between immediates.
  */
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;

@@ -63,7 +63,7 @@ function simulateIntl(): void {
   const { prototype } = Intl.DateTimeFormat;
   const trueFormat = Object.getOwnPropertyDescriptor(prototype, "format")!.get!;
   const trueParts = prototype.formatToParts;
-  const orNow = (date: Date | number | undefined) => (date === undefined ? Date.now() : date);
+  const orNow = <Time>(time: Time | undefined) => (time === undefined ? Date.now() : time);
   Object.defineProperty(prototype, "format", {
     get() {
       const format = trueFormat.call(this);

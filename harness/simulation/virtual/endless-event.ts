@@ -163,7 +163,7 @@ export class EventWatchdog {
 
   private sayLastWords(): never {
     const bytes = serialize(this.describeRun());
-    for (let written = 0; written < bytes.length; )
+    for (let written = 0; written < bytes.length;)
       written += withRealFileSystem(() => writeSync(EXIT_REPORT_FD, bytes, written));
     return trueExit(0);
   }

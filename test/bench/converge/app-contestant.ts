@@ -69,7 +69,7 @@ function runBare(steps: readonly RecordedStep[]): boolean {
   function syncToRest(): void {
     for (const id of flying) sent.get(id)!();
     flying.clear();
-    for (let before: unknown, views = docs.map(definition.view); !isDeepStrictEqual(before, views); ) {
+    for (let before: unknown, views = docs.map(definition.view); !isDeepStrictEqual(before, views);) {
       for (const deliver of docs.flatMap((from) => docs.filter((to) => to !== from).map((to) => send(from, to))))
         deliver();
       [before, views] = [views, docs.map(definition.view)];

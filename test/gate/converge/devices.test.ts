@@ -135,7 +135,8 @@ test("simulated time advances between a device's edits, and before they reach th
 test("SQLite libraries on a simulated device use a private in-memory database", async () => {
   const run = await searchFiles(
     {
-      "node_modules/better-sqlite3/index.js": "module.exports = class { constructor(path) { this.name = path; } };",
+      "node_modules/better-sqlite3/index.js":
+        "module.exports = class { constructor(path) { this.name = path; } function() {} };",
       // Like the real sql.js, this stub names each database with a random number.
       "node_modules/sql.js/index.js": `const names = new Set();
       module.exports = async () => ({ Database: class { isNew = names.size < names.add(Math.random()).size; close() {} } });`,

@@ -1,12 +1,12 @@
 import * as automerge from "@automerge/automerge";
-import { type JsonSchema, LoroDoc, UndoManager } from "loro-crdt";
+import { type JsonSchema, LoroDoc } from "loro-crdt";
 import { describe, expect, it } from "vitest";
 import * as yjs from "yjs";
 
 // Reproduces what searches found in CRDT libraries, using only the library. These tests pin actual behaviour, not desired
 // behaviour. If one fails after an upgrade, the library has improved and its adapter can be made stricter.
 
-describe("automerge 3.5", () => {
+describe("automerge 3.6", () => {
   type Content = { map: Record<string, unknown> };
   const base = automerge.from<Content>({ map: {} }, { actor: "aa" });
   const replica = (actor: string) => automerge.clone(base, { actor });
@@ -18,23 +18,6 @@ describe("automerge 3.5", () => {
     automerge.change(doc, (draft) => {
       delete draft.map[key];
     });
-
-  it.each([
-    ["a number", 1, 2, 1],
-    ["a text", "a", "c", "ca"],
-  ])(
-    "shows a stale value after merging a key's deletion with a concurrent write to that key (the value is %s)",
-    (_, first, second, stale) => {
-      const a = set(set(replica("01"), "other", 0), "key", first);
-      const b = remove(automerge.merge(replica("02"), a), "key");
-      const c = automerge.merge(set(replica("03"), "key", second), b);
-      const merged = automerge.merge(automerge.clone(a, { actor: "04" }), c);
-      expect(automerge.getHeads(merged)).toEqual(automerge.getHeads(c));
-      expect(c.map.key).toBe(second);
-      expect(automerge.load<Content>(automerge.save(merged)).map.key).toBe(second);
-      expect(merged.map.key).toBe(stale);
-    },
-  );
 
   it("ignores a write of the current value, so a concurrent deletion wins", () => {
     const a = set(replica("01"), "key", true);
@@ -96,13 +79,12 @@ describe("yjs 13.6", () => {
   });
 });
 
-describe("loro 1.17", () => {
-  it("turns NaN into null in JSON updates, so two documents diverge permanently", () => {
+describe("loro 1.21", () => {
+  it("turns NaN into null in JSON updates, although the versions of the two documents are equal", () => {
     const [a, b] = [new LoroDoc(), new LoroDoc()];
     a.getMap("map").set("key", Number.NaN);
     a.commit();
     b.importJsonUpdates(JSON.parse(JSON.stringify(a.exportJsonUpdates())) as JsonSchema);
-    b.import(a.export({ mode: "snapshot" }));
     expect(b.version().toJSON()).toEqual(a.version().toJSON());
     expect([a, b].map((doc) => doc.getMap("map").get("key"))).toEqual([Number.NaN, null]);
   });
@@ -115,20 +97,5 @@ describe("loro 1.17", () => {
     doc.getMap("map").set("key", 1);
     doc.commit();
     expect(doc.version().toJSON()).toEqual(before);
-  });
-
-  it("removes another replica's concurrent value on undo", () => {
-    const [a, b] = [new LoroDoc(), new LoroDoc()];
-    a.setPeerId("1");
-    b.setPeerId("2");
-    const undoManager = new UndoManager(a, { mergeInterval: 0 });
-    for (const [value, doc] of [a, b].entries()) {
-      doc.getMap("map").set("key", value);
-      doc.commit();
-    }
-    a.import(b.export({ mode: "snapshot" }));
-    expect(a.getMap("map").toJSON()).toEqual({ key: 1 });
-    undoManager.undo();
-    expect(a.getMap("map").toJSON()).toEqual({});
   });
 });

@@ -36,7 +36,6 @@ describe("the fault proxy's process", () => {
   it("exits when its parent is killed", async () => {
     const owner = execaNode("test/fixtures/proxy/owner.ts", {
       nodePath: process.execPath,
-      nodeOptions: ["--import", "jiti/register"],
     });
     owner.catch(() => {});
     const [line] = (await once(owner.stdout, "data")) as [Buffer];

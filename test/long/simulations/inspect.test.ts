@@ -32,7 +32,7 @@ async function debug(cwd, flag, plan) {
   onTestFinished(() => harness.kill());
   let said = "";
   harness.stderr.on("data", (bytes) => (said += bytes));
-  await until(() => said.includes("Attach") || harness.exitCode !== null);
+  await until(() => said.includes("Attach") || harness.nodeChildProcess.exitCode !== null);
   expect(said).toContain("Waiting for a debugger at ws://127.0.0.1:");
   const url = /ws:\S+(?=\. )/.exec(said)[0];
   const client = resolve("test/fixtures/simulation/debug-client.mjs");

@@ -59,7 +59,7 @@ test("each Redis topology has a generated Docker Compose file that is up to date
   const made = composeFiles();
   expect(Object.keys(made)).toEqual(topologies.map(({ name }) => `compose/${name}.yaml`));
   for (const [name, contents] of Object.entries(made)) {
-    // To regenerate the files, run: npx jiti docker/write.ts
+    // To regenerate the files, run: node docker/write.ts
     expect(read(name)).toBe(contents);
   }
 });
@@ -147,7 +147,7 @@ describe("the Docker image", () => {
     expect(instructions.filter((line) => line.startsWith("FROM "))).toHaveLength(2);
     expect(last("USER")).toBe("USER node");
     expect(instructions.indexOf(last("USER")!)).toBeLessThan(instructions.indexOf(last("ENTRYPOINT")!));
-    expect(dockerfile).toContain("node:24-slim");
+    expect(dockerfile).toContain("node:26-slim");
     expect(dockerfile).not.toMatch(/:latest|^ADD /m);
   });
 

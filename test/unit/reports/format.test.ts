@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it, test } from "vitest";
 import {
   escapeAndTruncate,
@@ -83,8 +83,8 @@ it("formatPercentile hides a percentile with fewer than ten samples beyond it", 
 });
 
 describe("escapeHtml", () => {
-  it("escapeHtml leaves no character that could open a tag, an entity or end an attribute", () => {
-    fc.assert(
+  it("escapeHtml leaves no character that could open a tag, an entity or end an attribute", async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: "binary" }), (text) => {
         expect(escapeHtml(text).replace(/&(amp|lt|gt|quot|#39);/g, "")).not.toMatch(/[&<>"']/);
       }),

@@ -263,14 +263,14 @@ function withTexts(automerge: Automerge): Automerge {
 
 export const adapterOptions = {
   keepsPassages:
-    "true: text that two users type at the same position must not be interleaved, even if they type backwards. Automerge 3.5 interleaves it",
+    "true: text that two users type at the same position must not be interleaved, even if they type backwards. Automerge 3.6 interleaves it",
 };
 
 export function createAdapter(
   options: Readonly<Record<string, unknown>>,
   source?: PackageSource,
 ): CrdtAdapter<AutomergeMessage, AutomergeSaved, Heads> {
-  const wanted = { name: "@automerge/automerge", version: "3.5.0", ...source };
+  const wanted = { name: "@automerge/automerge", version: "3.6.0", ...source };
   const automerge = withTexts(loadPackage<Automerge>(wanted, source && [source.from]));
   // Skip the features that the installed Automerge lacks, as versions before 2.2 do.
   const keys = DEFAULT_KEYS.filter((key) => key !== "__proto__" && (key !== "" || takesEmptyKeys(automerge)));

@@ -238,7 +238,7 @@ export function createAdapter(
   _options: Readonly<Record<string, unknown>>,
   source?: PackageSource,
 ): CrdtAdapter<LoroMessage, LoroSaved, LoroVersion> {
-  const wanted = { name: "loro-crdt", version: "1.17.1", ...source };
+  const wanted = { name: "loro-crdt", version: "1.21.4", ...source };
   const loro = loadPackage<Loro>(wanted, source && [source.from]);
   // Detect features, so that those missing from an older Loro version are skipped.
   const has = (name: keyof LoroDoc) => name in loro.LoroDoc.prototype;

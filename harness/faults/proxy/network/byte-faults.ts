@@ -110,7 +110,7 @@ export const slicer = networkFault({
 function sliced(nextSize: () => number, delayMs: number): Shaper {
   let freeAtMs = 0;
   return (bytes, dueMs, pass) => {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = at + Math.max(1, nextSize());
       freeAtMs = Math.max(freeAtMs, dueMs);
       pass(bytes.subarray(at, end), freeAtMs);

@@ -13,7 +13,7 @@ const STEP_INTERVAL_MS = 5;
 export async function captureFollowUp(deployment: Deployment, keyStart: string, timeoutMs: number): Promise<QueuedJob> {
   const { data, traffic, processes, testbed, options, signal } = deployment;
   const before = await takeSnapshot(data);
-  for (const endMs = performance.now() + timeoutMs; !hasReadyJob(await listKeyCopies(data.redis), keyStart); ) {
+  for (const endMs = performance.now() + timeoutMs; !hasReadyJob(await listKeyCopies(data.redis), keyStart);) {
     if (performance.now() > endMs)
       throw new UntestableJob(
         `The follow-up job in ${keyStart}* was never seen waiting, so it was not redelivered. Test that queue with --bullmq.`,

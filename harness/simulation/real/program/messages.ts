@@ -18,9 +18,7 @@ export interface Preparation {
 
 /** A message from the parent to a program's process, sent on stdin. */
 export type Order =
-  | ({ type: "prepare" } & Preparation)
-  | { type: "launch"; launch: Launch }
-  | { type: "clock"; change: ClockChange };
+  ({ type: "prepare" } & Preparation) | { type: "launch"; launch: Launch } | { type: "clock"; change: ClockChange };
 
 /** A message from a program's process to its parent, sent on the file descriptor `NOTICES_FD`. */
 export type Notice =

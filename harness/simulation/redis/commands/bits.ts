@@ -110,7 +110,7 @@ function combine({ db, args }: Call): Reply {
 function parseFields(args: readonly string[]) {
   const fields = [];
   let overflow = "WRAP";
-  for (let at = 2; at < args.length; ) {
+  for (let at = 2; at < args.length;) {
     const action = parseChoice(args[at], "GET", "SET", "INCRBY", "OVERFLOW");
     const length = { OVERFLOW: 2, GET: 3, SET: 4, INCRBY: 4 }[action];
     const words = args.slice(at + 1, at + length);

@@ -203,7 +203,7 @@ function commonSubsequence({ db, args }: Call): Reply {
       lengths[i * width + j] = a[i - 1] === b[j - 1] ? at(i - 1, j - 1) + 1 : Math.max(at(i - 1, j), at(i, j - 1));
   let common = "";
   const matches: Reply[] = [];
-  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
+  for (let i = a.length, j = b.length; i > 0 && j > 0;) {
     let run = 0;
     while (run < i && run < j && a[i - run - 1] === b[j - run - 1]) run += 1;
     if (run >= Math.max(1, shortest))

@@ -3,7 +3,7 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { resolveCommand } from "../../../../harness/cli/command-line.ts";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
@@ -39,7 +39,7 @@ async function* drawRequests(name, makeRequest, choices, cwd = folderForTest()) 
     return await makeRequest(options, { cwd, argv, file });
   };
   mkdirSync(join(cwd, "ci"), { recursive: true });
-  for (const [index, { flags, variables, inFile }] of drawOptions(choices, 15).entries()) {
+  for (const [index, { flags, variables, inFile }] of (await drawOptions(choices, 15)).entries()) {
     writeFileSync(join(cwd, `ci/${index}.json`), JSON.stringify({ [name]: inFile }));
     const argv = [`--config=ci/${index}.json`, ...Object.entries(flags).map(([key, value]) => toFlag(key, value))];
     const environment = Object.entries(variables).map(([key, value]) => [optionEnvVariableName(key), String(value)]);
@@ -111,7 +111,7 @@ test.each(["lock", "converge", "compare", "explore", "matrix", "app", "bench"])(
       .map(([key, option]) => [key, option.boolean ? [true, false] : listValidTexts(option)])
       .filter(([, values]) => values.length > 0);
     const program = name === "app" ? ["--", "node"] : [];
-    for (const { flags } of drawOptions(Object.fromEntries(choices), 15)) {
+    for (const { flags } of await drawOptions(Object.fromEntries(choices), 15)) {
       const argv = Object.entries(flags).map(([key, value]) => toFlag(key, value));
       const { options } = await resolveCommand(command, [...argv, ...program], context);
       const line = replayCommand(name, command.options, options);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { historyEventSchema, OPERATIONS, PHASES } from "../../../../harness/contracts/history-schema.ts";
 import { findEventValidationError } from "../../../../harness/history/read.ts";
@@ -34,8 +34,8 @@ const event = fc.record(
   { requiredKeys: ["atNs", "round", "arm", "op", "phase", "worker"] },
 );
 
-test("valid history events pass both the Zod schema and the fast hand-written validator", () => {
-  fc.assert(
+test("valid history events pass both the Zod schema and the fast hand-written validator", async () => {
+  await fc.assert(
     fc.property(event, (value) => {
       expect(findEventValidationError(value)).toBeUndefined();
       expect(historyEventSchema.safeParse(value).success).toBe(true);
@@ -43,9 +43,9 @@ test("valid history events pass both the Zod schema and the fast hand-written va
   );
 });
 
-test("the history event schema and the fast validator agree if any field has an arbitrary value", () => {
+test("the history event schema and the fast validator agree if any field has an arbitrary value", async () => {
   const fields = Object.keys(historyEventSchema.shape);
-  fc.assert(
+  await fc.assert(
     fc.property(event, fc.constantFrom(...fields), anything, (value, field, replacement) => {
       const changed = { ...value, [field]: replacement };
       expect(findEventValidationError(changed) === undefined).toBe(historyEventSchema.safeParse(changed).success);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   alignClocks,
@@ -57,8 +57,8 @@ const steps = fc.oneof(
 );
 
 describe("aligning two clocks through one server", () => {
-  test("the clock offset's error stays within its bound under any latency and drift", () => {
-    fc.assert(
+  test("the clock offset's error stays within its bound under any latency and drift", async () => {
+    await fc.assert(
       fc.property(clocks, clocks, delays, delays, steps, (own, other, ownDelays, otherDelays, step) => {
         const count = 50;
         const mine = tripsOf(own, { count, delays: ownDelays, step, firstNs: 37e6 });

@@ -1,5 +1,5 @@
 // Property test: making the head run's result worse never improves the exit code of a comparison.
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
 import { migrateResult } from "../../../../harness/results/migrate/result.ts";
@@ -134,7 +134,7 @@ const copy = (result) => JSON.parse(JSON.stringify(result));
 
 test.each(compareResultSchema.shape.of.options)(
   "making the head run's %s result worse never improves the exit code of a comparison",
-  (kind) => {
+  async (kind) => {
     const { bases, harms } = KINDS[kind];
     const step = fc.tuple(fc.constantFrom(...Object.keys(harms)), fc.nat(99), fc.constantFrom(1.03, 1.3, 3, 100));
     const law = fc.property(
@@ -153,7 +153,7 @@ test.each(compareResultSchema.shape.of.options)(
         }
       },
     );
-    fc.assert(law, { seed: 1, numRuns: 25 * bases.length });
+    await fc.assert(law, { seed: 1, numRuns: 25 * bases.length });
   },
 );
 

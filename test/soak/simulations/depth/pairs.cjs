@@ -42,7 +42,7 @@ const retries = (needs) => ({
   async program({ redis, isBroken }) {
     const job = await redis.lindex("jobs", 0);
     if (!job) return;
-    for (let failures = 0; failures < needs || !isBroken; ) {
+    for (let failures = 0; failures < needs || !isBroken;) {
       const error = await redis.sadd("done", job).then(
         () => undefined,
         (reason) => reason,

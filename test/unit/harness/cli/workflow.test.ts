@@ -20,10 +20,10 @@ test.each([
     { "yarn.lock": 1, "package-lock.json": 1, "package.json": { packageManager: "npm@10" } },
     { install: { command: "npm ci" } },
   ],
-  [{ "package.json": { engines: { node: "22" } } }, { node: { "node-version-file": "package.json" } }],
-  [{ "package.json": [], ".node-version": 22 }, { node: { "node-version-file": ".node-version" } }],
+  [{ "package.json": { engines: { node: "26" } } }, { node: { "node-version-file": "package.json" } }],
+  [{ "package.json": [], ".node-version": 26 }, { node: { "node-version-file": ".node-version" } }],
   [{ ".node-version": 16.13 }, { node: { "node-version": process.versions.node.split(".")[0] } }],
-  [{ ".nvmrc": 20.11 }, { node: { "node-version": process.versions.node.split(".")[0] } }],
+  [{ ".nvmrc": 24.11 }, { node: { "node-version": process.versions.node.split(".")[0] } }],
   [{ "package.json": { engines: { node: ">=16" } } }, { node: { "node-version-file": "package.json" } }],
 ])(
   "the generated CI workflow takes its install, build and Node settings from a project with the files %j",

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { fingerprint, same, show } from "../../../../harness/converge/values.ts";
 
@@ -32,8 +32,8 @@ describe("same(), the deep equality of replica values", () => {
     expect(same(new Map(), {})).toBe(false);
   });
 
-  test("a value is the same as its copy, and has the same fingerprint and text", () => {
-    fc.assert(
+  test("a value is the same as its copy, and has the same fingerprint and text", async () => {
+    await fc.assert(
       fc.property(fc.clone(anything, 2), ([a, b]) => {
         expect(same(a, b)).toBe(true);
         expect(fingerprint(a)).toBe(fingerprint(b));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { parseRedisUrl, printableAddress, redactRedisUrl } from "../../../../harness/core/redis-url.ts";
@@ -71,7 +71,7 @@ describe("redactRedisUrl", () => {
   });
 });
 
-it("a printed Redis address is equivalent to the original, except for its password", () => {
+it("a printed Redis address is equivalent to the original, except for its password", async () => {
   const address = fc.record({
     host: fc.constantFrom("localhost", "10.0.0.1", "::1"),
     port: fc.integer({ min: 1, max: 65_535 }),
@@ -80,7 +80,7 @@ it("a printed Redis address is equivalent to the original, except for its passwo
     password: fc.string({ minLength: 8 }),
     tls: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(address, ({ host, port, db, username, password, tls }) => {
       const shown = printableAddress({ host, port, db, ...(tls ? { tls } : {}), username, password });
       const read = parseRedisUrl(shown);

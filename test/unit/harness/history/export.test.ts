@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import type { HistoryEvent, HistoryHeader } from "../../../../harness/contracts/history.ts";
 import { OPERATIONS, PHASES } from "../../../../harness/contracts/history-schema.ts";
@@ -75,8 +75,8 @@ const anyEvent = fc.record(
   { requiredKeys: ["atNs", "round", "arm", "op", "phase", "worker"] },
 );
 
-test("a history round-trips through the binary format", () => {
-  fc.assert(
+test("a history round-trips through the binary format", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent), (some) => {
       const history = { header, events: some.map((event) => JSON.parse(JSON.stringify(event)) as HistoryEvent) };
       expect(decodeHistory(encodeHistory(history), "it")).toEqual(history);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   estimateShiftBetweenSamples,
@@ -40,16 +40,16 @@ describe("the rank-sum test", () => {
     expect([smallestRankSumP(3, 3), smallestRankSumP(6, 6)]).toEqual([0.1, 2 / 924]);
   });
 
-  it("the rank-sum p-value matches a full permutation count, including ties", () => {
-    fc.assert(
+  it("the rank-sum p-value matches a full permutation count, including ties", async () => {
+    await fc.assert(
       fc.property(values, values, (first, second) => {
         expect(rankSumTest(first, second)).toBeCloseTo(byCounting(first, second), 9);
       }),
     );
   });
 
-  it("the rank-sum test is symmetric in its samples", () => {
-    fc.assert(
+  it("the rank-sum test is symmetric in its samples", async () => {
+    await fc.assert(
       fc.property(values, values, (a, b) => {
         expect(rankSumTest(a, b)).toBeCloseTo(rankSumTest(b, a), 10);
       }),
@@ -62,9 +62,9 @@ describe("the rank-sum test", () => {
 });
 
 describe("the shift between two samples", () => {
-  it("the confidence interval contains exactly the shifts that the rank-sum test does not reject", () => {
+  it("the confidence interval contains exactly the shifts that the rank-sum test does not reject", async () => {
     const sample = fc.array(fc.integer({ min: 0, max: 60 }), { minLength: 5, maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(sample, sample, (first, second) => {
         const { lo, hi } = estimateShiftBetweenSamples(first, second);
         const p = (shift: number) =>
@@ -94,8 +94,8 @@ describe("Holm's adjustment", () => {
     });
   });
 
-  it("Holm-adjusted p-values lie between the raw and Bonferroni values, and keep their order", () => {
-    fc.assert(
+  it("Holm-adjusted p-values lie between the raw and Bonferroni values, and keep their order", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 20 }), (ps) => {
         const adjusted = holmAdjustPValues(ps);
         for (const [index, p] of ps.entries()) {
@@ -142,16 +142,16 @@ describe("the signed-rank test", () => {
     expect(smallestSignedRankP(9)).toBe(2 ** -8);
   });
 
-  it("the signed-rank p-value matches a count of all sign flips, with ties and Pratt's zeros", () => {
-    fc.assert(
+  it("the signed-rank p-value matches a count of all sign flips, with ties and Pratt's zeros", async () => {
+    await fc.assert(
       fc.property(sample, (differences) => {
         expect(signedRankTest(differences)).toBeCloseTo(byCountingSigns(differences), 10);
       }),
     );
   });
 
-  it("the signed-rank test is invariant to sign, order and scale", () => {
-    fc.assert(
+  it("the signed-rank test is invariant to sign, order and scale", async () => {
+    await fc.assert(
       fc.property(sample, (differences) => {
         const p = signedRankTest(differences);
         expect(signedRankTest(differences.map((one) => -one))).toBeCloseTo(p, 12);
@@ -176,8 +176,8 @@ describe("the Hodges-Lehmann estimate", () => {
     expect([lo, hi]).toEqual([walsh[8], walsh[walsh.length - 9]]);
   });
 
-  it("the Hodges-Lehmann interval contains exactly the shifts that the test does not reject", () => {
-    fc.assert(
+  it("the Hodges-Lehmann interval contains exactly the shifts that the test does not reject", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: -50, max: 50 }), { minLength: 6, maxLength: 12 }), (values) => {
         const { lo, hi } = hodgesLehmann(values);
         const p = (shift: number) => signedRankTest(values.map((value) => value - shift));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   createTerminalStyles,
@@ -22,8 +22,8 @@ describe("terminalWidthOf", () => {
 });
 
 describe("wrap", () => {
-  it("wrapping terminal text keeps every word and never exceeds the line width", () => {
-    fc.assert(
+  it("wrapping terminal text keeps every word and never exceeds the line width", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string({ unit: fc.constantFrom("a", "b", "日") }), { maxLength: 30 }), (words) => {
         const lines = wrapText(words.join(" "), 20);
         expect(lines.join("").replaceAll(" ", "")).toBe(words.join(""));

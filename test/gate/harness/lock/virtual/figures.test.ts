@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Job } from "../../../../../harness/contracts/job.ts";
 import type { LockModule } from "../../../../../harness/contracts/lock-adapter.ts";

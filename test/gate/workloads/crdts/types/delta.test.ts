@@ -61,7 +61,7 @@ describe("CRDT deltas", () => {
     expect(ownDelta(deltaSet, set, "cai", 1, 1)).toBeUndefined();
   });
 
-  it("converge to the same state as full-state merges", () => {
+  it("converge to the same state as full-state merges", async () => {
     const regions = ["cai", "fra", "iad"];
     const step = fc.record({
       kind: fc.constantFrom("add", "remove", "delta", "state", "own"),
@@ -69,7 +69,7 @@ describe("CRDT deltas", () => {
       to: fc.nat(2),
       element: fc.constantFrom("x", "y"),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const byDelta: SetState[] = regions.map(() => emptyDeltaState(deltaSet));
         const byState: SetState[] = [...byDelta];

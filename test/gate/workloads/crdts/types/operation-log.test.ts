@@ -71,30 +71,34 @@ describe("the operations of an operation-based CRDT", () => {
     expect(() => incrementOperation(0.5)).toThrow(TypeError);
   });
 
-  it("converge to the same state in any delivery order, even with duplicates", () => {
+  it("converge to the same state in any delivery order, even with duplicates", async () => {
     const step = fc.record({ add: fc.boolean(), at: fc.nat(2), from: fc.nat(2), element: fc.constantFrom("x", "y") });
-    fc.assert(
-      fc.property(fc.array(step, { maxLength: 15 }), fc.infiniteStream(fc.nat()), (steps, picks) => {
-        const regions = ["cai", "fra", "iad"];
-        const sets = regions.map(() => empty);
-        for (const { add: adds, at, from, element } of steps) {
-          const told = receive(sets[at] as SetState, (sets[from] as SetState).log);
-          sets[at] = (adds ? add : remove)(told, regions[at] as string, element);
-        }
-        const whole = sets.reduce((merged, set) => receive(merged, set.log));
-        let shuffled = empty;
-        const waiting = [...whole.log, ...whole.log];
-        for (const pick of picks) {
-          if (waiting.length === 0) break;
-          const [operation] = waiting.splice(pick % waiting.length, 1);
-          shuffled = receive(shuffled, [operation as LoggedOperation<SetOperation>]);
-        }
-        expect(shuffled.state).toEqual(whole.state);
-        expect(shuffled.version).toEqual(whole.version);
-        expect(shuffled.pending).toEqual([]);
-        expect(operationsSince(whole, whole.version)).toEqual([]);
-        expect(operationsSince(whole, emptyVersion())).toEqual(whole.log);
-      }),
+    await fc.assert(
+      fc.property(
+        fc.array(step, { maxLength: 15 }),
+        fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
+        (steps, picks) => {
+          const regions = ["cai", "fra", "iad"];
+          const sets = regions.map(() => empty);
+          for (const { add: adds, at, from, element } of steps) {
+            const told = receive(sets[at] as SetState, (sets[from] as SetState).log);
+            sets[at] = (adds ? add : remove)(told, regions[at] as string, element);
+          }
+          const whole = sets.reduce((merged, set) => receive(merged, set.log));
+          let shuffled = empty;
+          const waiting = [...whole.log, ...whole.log];
+          for (const pick of picks) {
+            if (waiting.length === 0) break;
+            const [operation] = waiting.splice(pick % waiting.length, 1);
+            shuffled = receive(shuffled, [operation as LoggedOperation<SetOperation>]);
+          }
+          expect(shuffled.state).toEqual(whole.state);
+          expect(shuffled.version).toEqual(whole.version);
+          expect(shuffled.pending).toEqual([]);
+          expect(operationsSince(whole, whole.version)).toEqual([]);
+          expect(operationsSince(whole, emptyVersion())).toEqual(whole.log);
+        },
+      ),
     );
   });
 });

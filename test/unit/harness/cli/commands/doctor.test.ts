@@ -2,10 +2,10 @@ import { expect, test } from "vitest";
 import { examineNode, examineNoise, examinePorts, examineTimers } from "../../../../../harness/cli/commands/doctor.ts";
 
 test.each([
-  ["20.19.0", "fine"],
-  ["22.1.0", "fine"],
-  ["20.18.9", "missing"],
-  ["18.20.0", "missing"],
+  ["26.0.0", "fine"],
+  ["27.1.0", "fine"],
+  ["25.9.0", "missing"],
+  ["20.19.0", "missing"],
 ])("harness doctor reports Node %s as %s", (version, state) => {
   expect(examineNode(version).state).toBe(state);
 });

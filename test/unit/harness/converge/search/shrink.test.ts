@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { shrink } from "../../../../../harness/converge/search/shrink.ts";
 import type { RecordedStep, Recording } from "../../../../../harness/converge/world/recorded-steps.ts";
@@ -77,13 +77,13 @@ describe("shrinking a CRDT counterexample", () => {
     expect(result.steps).toEqual(Array.from({ length: 3 }, () => ({ ...increment, region: "fra", amount: 1 })));
   });
 
-  test("deterministically gives a minimal schedule that still fails", () => {
+  test("deterministically gives a minimal schedule that still fails", async () => {
     const step = fc.constantFrom<RecordedStep>(
       ...noise.slice(0, 1),
       restart,
       ...(["fra", "cai", "iad"] as const).map((region) => ({ event: "collect" as const, region })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 30 }), fc.nat(3), (steps, least) => {
         const fails = (of: Recording) => of.steps.filter(({ event }) => event === "collect").length >= least;
         const failing = recording(steps);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Counterexample } from "../../../../../harness/converge/search/counterexample.ts";
 import {
@@ -247,8 +247,8 @@ const failure = fc.record({
   eventsBefore: fc.nat(60),
 });
 
-test("combined failure counts do not depend on how failures were split among threads", () => {
-  fc.assert(
+test("combined failure counts do not depend on how failures were split among threads", async () => {
+  await fc.assert(
     fc.property(fc.uniqueArray(failure, { selector: ({ index }) => index }), fc.nat(), (failures, cut) => {
       const whole = countFailures(failures);
       const one = countFailures(failures.filter((_, at) => at % 3 === cut % 3));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   formatBytesPerSecond,
@@ -74,8 +74,8 @@ describe("durations", () => {
     expect(formatDurationMs(ms)).toBe(text);
   });
 
-  test("formatted durations parse back to the same number", () => {
-    fc.assert(
+  test("formatted durations parse back to the same number", async () => {
+    await fc.assert(
       fc.property(fc.double({ min: -1e9, max: 1e9, noNaN: true }), (ms) => {
         const value = ms === 0 ? 0 : ms;
         expect(parseDurationMs(formatDurationMs(value, { signed: true }), { signed: true })).toBe(value);
@@ -115,8 +115,8 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
     expect(() => parseSizeBytes("64kbit")).toThrow("is not a valid size; use a value such as 512B, 64KB or 1MiB.");
   });
 
-  test("formatted sizes parse back to the same number", () => {
-    fc.assert(
+  test("formatted sizes parse back to the same number", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e12 }), (size) => {
         expect(parseSizeBytes(formatSizeBytes(size))).toBe(size);
         expect(parseBytesPerSecond(formatBytesPerSecond(size))).toBe(size);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type PlannedFault, withSides } from "../../../../../harness/contracts/fault.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
@@ -189,8 +189,8 @@ describe("expanding a --faults plan", () => {
 });
 
 describe("random fault plans", () => {
-  test("are determined by the seed, fit in the round, and print as equivalent explicit plans", () => {
-    fc.assert(
+  test("are determined by the seed, fit in the round, and print as equivalent explicit plans", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e6 }), fc.integer({ min: 500, max: 30_000 }), (seed, roundMs) => {
         const faults = explicit("random(faults=6)", { seed, roundMs });
         expect(faults).toHaveLength(6);
@@ -434,8 +434,8 @@ describe("fault plan formatting", () => {
   );
   const fault = fc.tuple(shape, trigger, fc.integer({ min: 1, max: 8_000 }));
 
-  test("round-trips any fault through the parser", () => {
-    fc.assert(
+  test("round-trips any fault through the parser", async () => {
+    await fc.assert(
       fc.property(fault, ([{ name, targets, parameters }, start, forMs]) => {
         const planned = [withSides({ id: "f1", name, targets, parameters, trigger: start, forMs } as PlannedFault)];
         // Skip key patterns with leading or trailing spaces, which the fault language cannot express.

@@ -26,6 +26,8 @@ async function mirror(): Promise<number> {
   return (server.address() as { port: number }).port;
 }
 
+const WITHOUT_HANDSHAKE = { protocol: 2, enableReadyCheck: false, disableClientInfo: true } as const;
+
 function askFrom(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     socket.once("error", reject);
@@ -45,7 +47,7 @@ test.runIf(await canBindAddresses(["127.0.1.2"]))(
     expect(await askFrom(createConnection({ port, host: "127.0.0.1" }))).toBe("+127.0.1.2");
     expect(await askFrom(createConnection(port, "127.0.0.1"))).toBe("+127.0.1.2");
     expect(await askFrom(new Socket().connect(port, "127.0.0.1"))).toBe("+127.0.1.2");
-    const client = new Redis({ port, host: "127.0.0.1", enableReadyCheck: false, disableClientInfo: true });
+    const client = new Redis({ port, host: "127.0.0.1", ...WITHOUT_HANDSHAKE });
     expect(await client.ping()).toBe("127.0.1.2");
     client.disconnect();
   },
@@ -69,7 +71,7 @@ test("a worker redirects its connections to its dedicated proxy port if source a
   identifyConnectionsToProxy({ ownPorts: { [shared]: own } });
   expect(await remotePort(shared)).toBe(own);
   expect(await remotePort(free)).toBe(free);
-  const client = new Redis({ port: shared, host: "127.0.0.1", enableReadyCheck: false, disableClientInfo: true });
+  const client = new Redis({ port: shared, host: "127.0.0.1", ...WITHOUT_HANDSHAKE });
   await client.ping();
   expect(client.stream).toMatchObject({ remotePort: own });
   client.disconnect();

@@ -73,8 +73,8 @@ describe("the bounded counter", () => {
     }
   });
 
-  it("never goes below zero, and the regions' allotted shares never add up to more than its value", () => {
-    fc.assert(
+  it("never goes below zero, and the regions' allotted shares never add up to more than its value", async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         run(all, (states) => {
           const whole = states.reduce((a, b) => mergeBoundedCounters(a, b));
@@ -87,8 +87,8 @@ describe("the bounded counter", () => {
     );
   });
 
-  it("has a commutative, associative and idempotent merge", () => {
-    holdsTheLaws(
+  it("has a commutative, associative and idempotent merge", async () => {
+    await holdsTheLaws(
       steps.map((all) => deepFreeze(run(all)) as unknown as readonly [BoundedCounter, BoundedCounter, BoundedCounter]),
       mergeBoundedCounters,
     );

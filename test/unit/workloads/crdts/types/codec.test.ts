@@ -20,8 +20,8 @@ describe("the CRDT state codec", () => {
     expect(decodeState(encodeState({ $number: "5" }))).toEqual({ $number: "5" });
   });
 
-  it("round-trips arbitrary data", () => {
-    fc.assert(
+  it("round-trips arbitrary data", async () => {
+    await fc.assert(
       fc.property(fc.anything({ withBigInt: true, withSparseArray: false, withNullPrototype: false }), (state) => {
         fc.pre(!containsSymbolsOrFunctions(state));
         expect(decodeState(encodeState(state))).toEqual(state);

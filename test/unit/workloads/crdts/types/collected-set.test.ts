@@ -55,14 +55,14 @@ describe("the set CRDT with tombstone garbage collection", () => {
     expect(collectedSetValues(mergeCollectedSets("fra", states[1] as CollectedSet, oldWithNews))).toEqual(["y"]);
   });
 
-  it("matches a reference model under any order of messages and collections", () => {
+  it("matches a reference model under any order of messages and collections", async () => {
     const step = fc.record({
       kind: fc.constantFrom("add", "remove", "send", "deliver", "collect"),
       region: fc.nat(2),
       element: fc.constantFrom("x", "y"),
       pick: fc.nat(50),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const states: CollectedSet[] = REGIONS.map(emptyCollectedSet);
         // The reference model tracks the operations that each region knows, and the adds that each remove saw.

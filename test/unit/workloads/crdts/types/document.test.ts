@@ -49,8 +49,8 @@ describe("the document CRDT", () => {
     expect(Object.keys(view(document))).toEqual(["note", "stock", "tags"]);
   });
 
-  it("has a commutative, associative and idempotent merge", () => {
-    holdsTheLaws(steps.map(documentsAfter), mergeDocuments);
+  it("has a commutative, associative and idempotent merge", async () => {
+    await holdsTheLaws(steps.map(documentsAfter), mergeDocuments);
   });
 
   it("reuses unchanged parts instead of copying them", () => {
@@ -62,8 +62,8 @@ describe("the document CRDT", () => {
     expect(removeFromSetOf(before, "absent", "new")).toBe(before);
   });
 
-  it("is unchanged by merging an older state that it already contains", () => {
-    fc.assert(
+  it("is unchanged by merging an older state that it already contains", async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const [a, b] = documentsAfter(all);
         const both = mergeDocuments(a, b);

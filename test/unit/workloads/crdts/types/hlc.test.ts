@@ -83,12 +83,12 @@ describe("the hybrid logical clock", () => {
     expect(compareTimestamps(after.now(), issued)).toBeGreaterThan(0);
   });
 
-  it("issues timestamps above its previous one and the received one, and never below the wall clock", () => {
+  it("issues timestamps above its previous one and the received one, and never below the wall clock", async () => {
     const event = fc.record({
       wallMs: fc.integer({ min: 0, max: 20 }),
       remote: fc.option(fc.record({ l: fc.nat(20), c: fc.nat(5), node: fc.constant("cai") }), { nil: undefined }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(event), (events) => {
         let last: Timestamp = { l: 0, c: 0, node: "fra" };
         for (const { wallMs, remote } of events) {

@@ -42,7 +42,7 @@ describe("the observed-remove set", () => {
     expect(removeFromSet(set, "other")).toBe(set);
   });
 
-  it("has a commutative, associative and idempotent merge", () => {
+  it("has a commutative, associative and idempotent merge", async () => {
     const sets = steps.map((all) => {
       const named = all.map((step) =>
         step.kind === "add" || step.kind === "remove" ? { ...step, key: "tags" } : step,
@@ -51,6 +51,6 @@ describe("the observed-remove set", () => {
       const of = ({ sets: { values } }: typeof a) => values[0] ?? emptySet();
       return [of(a), of(b), of(c)] as const;
     });
-    holdsTheLaws(sets, mergeSets);
+    await holdsTheLaws(sets, mergeSets);
   });
 });

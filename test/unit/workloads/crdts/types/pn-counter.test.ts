@@ -47,7 +47,7 @@ describe("the positive-negative counter", () => {
     expect(addToCounter(counter, "fra", 0)).toBe(counter);
   });
 
-  it("has a commutative, associative and idempotent merge", () => {
+  it("has a commutative, associative and idempotent merge", async () => {
     const counters = steps.map((all) => {
       const counted = all.map((step) => (step.kind === "count" ? { ...step, key: "stock" } : step));
       const [a, b, c] = documentsAfter(counted);
@@ -57,7 +57,7 @@ describe("the positive-negative counter", () => {
         ReturnType<typeof emptyCounter>,
       ];
     });
-    holdsTheLaws(counters, mergeCounters);
+    await holdsTheLaws(counters, mergeCounters);
   });
 
   it("goes negative if two regions concurrently decrement its last unit", () => {

@@ -15,8 +15,8 @@ import { key } from "./arbitrary.ts";
 const entries = fc.array(fc.tuple(key, fc.nat({ max: 9 })));
 
 describe("sorted maps", () => {
-  it("behave like a Map for lookups, deletions and entries", () => {
-    fc.assert(
+  it("behave like a Map for lookups, deletions and entries", async () => {
+    await fc.assert(
       fc.property(entries, key, (list, probe) => {
         const expected = new Map(list);
         const map = mapOf(list);
@@ -40,8 +40,8 @@ describe("sorted maps", () => {
     expect(mapWithout(map, "b")).toBe(map);
   });
 
-  it("merge key by key, and reuse an input that already equals the result", () => {
-    fc.assert(
+  it("merge key by key, and reuse an input that already equals the result", async () => {
+    await fc.assert(
       fc.property(entries, entries, (left, right) => {
         const [a, b] = [mapOf(left), mapOf(right)];
         const merged = mergeMaps(a, b, Math.max);

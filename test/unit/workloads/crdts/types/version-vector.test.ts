@@ -56,8 +56,8 @@ const tags: fc.Arbitrary<Tags> = fc
 const names = (list: Tags) => list.map(formatTag);
 
 describe("sorted lists of CRDT operation tags", () => {
-  it("support set union, difference and membership", () => {
-    fc.assert(
+  it("support set union, difference and membership", async () => {
+    await fc.assert(
       fc.property(tags, tags, (a, b) => {
         const both = new Set([...names(a), ...names(b)]);
         expect(new Set(names(unionTags(a, b)))).toEqual(both);

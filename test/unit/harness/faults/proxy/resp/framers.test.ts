@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { ReplyFramer, RequestFramer } from "../../../../../../harness/faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
@@ -51,7 +51,7 @@ describe("ReplyFramer", () => {
     expect(framer.isMidFrame).toBe(false);
   });
 
-  it("finds the same replies however the stream is split into chunks", () => {
+  it("finds the same replies however the stream is split into chunks", async () => {
     const nested: fc.Arbitrary<string> = fc.letrec<{ reply: string }>((tie) => ({
       reply: fc.oneof(
         { maxDepth: 3 },
@@ -63,10 +63,10 @@ describe("ReplyFramer", () => {
         }),
       ),
     })).reply;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(nested, { maxLength: 8 }),
-        fc.infiniteStream(fc.integer({ min: 1, max: 40 })),
+        fc.iterator(fc.integer({ min: 1, max: 40 }), { minLength: Number.POSITIVE_INFINITY }),
         (sent, sizes) => {
           const bytes = Buffer.from(sent.join(""), "latin1");
           expect(framesOf(ReplyFramer, cut(bytes, sizes)).found).toEqual(sent);
@@ -92,16 +92,16 @@ describe("RequestFramer", () => {
     expect(framesOf(RequestFramer, [Buffer.from(parts.join(""))]).found).toEqual(parts);
   });
 
-  it("finds the same requests however the stream is split into chunks", () => {
+  it("finds the same requests however the stream is split into chunks", async () => {
     const word = fc.oneof(fc.string(), fc.constantFrom("\r\n", "*3\r\n", "$5\r\n", ""));
     const request = fc.oneof(
       fc.array(word, { minLength: 1, maxLength: 5 }).map((words) => encodeRequest(words).toString("latin1")),
       fc.constantFrom("PING\r\n", "\r\n", "*0\r\n"),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(request, { maxLength: 8 }),
-        fc.infiniteStream(fc.integer({ min: 1, max: 30 })),
+        fc.iterator(fc.integer({ min: 1, max: 30 }), { minLength: Number.POSITIVE_INFINITY }),
         (sent, sizes) => {
           const bytes = Buffer.from(sent.join(""), "latin1");
           const { found, framer } = framesOf(RequestFramer, cut(bytes, sizes));
