@@ -1,9 +1,10 @@
 import { performance } from "node:perf_hooks";
 import type { Clock } from "../contracts/clock.ts";
 import type { ClockChange } from "./fault.ts";
+import { makeTemporalFollowDate } from "./temporal-now.ts";
 
 /**
- * A wall clock that faults can shift: `Date` and `performance.timeOrigin` of the whole process, so that libraries that read
+ * A wall clock that faults can shift: `Date`, `Temporal.Now` and `performance.timeOrigin` of the whole process, so that libraries that read
  * `Date.now()` see it too. Must be installed before any of them loads. The monotonic clock is never touched.
  */
 export interface WallClock extends Clock {
@@ -29,6 +30,7 @@ export function installWallClock({ shiftsTimeOrigin = true } = {}): WallClock {
   const now = () => (speed === 1 && offsetMs === 0 ? trueNow() : Math.floor(trueNow() + distance()));
 
   globalThis.Date = dateReading(TrueDate, now);
+  makeTemporalFollowDate();
   if (shiftsTimeOrigin)
     Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => trueOrigin + distance() });
 

@@ -82,7 +82,7 @@ export const workerTerminate = workerFault({
   },
 });
 
-/** Changes a worker's wall clock (`Date`, `performance.timeOrigin`). Its monotonic clock stays right. */
+/** Changes a worker's wall clock (`Date`, `Temporal`, `performance.timeOrigin`). Its monotonic clock stays right. */
 export const workerClock = workerFault({
   name: "worker-clock",
   summary: "The worker's wall clock has a fixed offset, jumps, or runs fast or slow",

@@ -116,14 +116,34 @@ describe("without namespaces", () => {
     expect(said).toContain("server.mjs:3 tried to start touch");
   });
 
+  test("a Node program can neither become another program, nor load a library", async () => {
+    const attempts = [
+      ['process.execve("/usr/bin/touch", ["touch", "ran"]);', "tried to start touch"],
+      ['(await import("node:ffi")).dlopen("libc.so.6");', "libc.so.6"],
+      ['new (await import("node:ffi")).DynamicLibrary("libc.so.6");', "libc.so.6"],
+    ];
+    for (const [code, refusal] of attempts) {
+      const cwd = project(serviceAfter(code));
+      const { exitCode, said } = await serve(cwd, [], forbidNamespaces());
+      expect([exitCode, existsSync(join(cwd, "ran")), said]).toEqual([69, false, expect.stringContaining(refusal)]);
+    }
+  });
+
+  test("no temporary file or folder is made in the project", async () => {
+    const makers = "fs.mkstempSync, fs.promises.mkstemp, fs.mkdtempDisposableSync, fs.promises.mkdtempDisposable";
+    const cwd = project(serviceAfter(`for (const make of [${makers}]) try { await make("made"); } catch {}`));
+    await serve(cwd, [], forbidNamespaces());
+    expect(readdirSync(cwd).filter((name) => name.startsWith("made"))).toEqual([]);
+  });
+
   test("a refused write names its folder", async () => {
     const cwd = project({ ...serviceAfter('fs.writeFileSync("logs/app.log", "");'), "logs/.keep": "" });
     const { exitCode, said } = await serve(cwd, [], forbidNamespaces());
     expect([exitCode, said]).toEqual([64, expect.stringContaining("add --allow-write logs.")]);
   });
 
-  test.runIf(process.getBuiltinModule("node:sqlite"))("node:sqlite cannot change a database file", async () => {
-    const setup = `const { DatabaseSync } = await import("node:sqlite");
+  test.each(["Database", "DatabaseSync"])("%s of node:sqlite cannot change a database file", async (name) => {
+    const setup = `const { ${name}: DatabaseSync } = await import("node:sqlite");
       new DatabaseSync(":memory:").exec("CREATE TABLE cache (id)");
       new DatabaseSync("data/shop.db", { readOnly: true });
       new DatabaseSync("data/shop.db").exec("CREATE TABLE orders (id)");`;

@@ -110,8 +110,10 @@ export class DeviceModules implements LoaderHost {
         return {};
       case "node:process":
         return global.process;
-      case "node:sqlite":
-        return { ...nodeRequire(file), DatabaseSync: wrapNativeSqlite(nodeRequire(file).DatabaseSync, device.disk) };
+      case "node:sqlite": {
+        const Database = wrapNativeSqlite(nodeRequire(file).DatabaseSync, device.disk);
+        return { ...nodeRequire(file), Database, DatabaseSync: Database };
+      }
       default:
         return undefined;
     }

@@ -7,7 +7,7 @@ import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 import { replace } from "../../simulation/node/escapes.ts";
-import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "../../simulation/node/native-work.ts";
+import { useSynchronousNativeWork } from "../../simulation/node/native-work.ts";
 import type { Connection, Frame, HttpRequest, HttpResponse, Sandbox, Uplink } from "../replicas/sandbox.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { createBroadcastChannel, MessageChannel, MessagePort } from "./channels.ts";
@@ -176,8 +176,7 @@ function findTemplate(isBrowser: boolean): GlobalsTemplate<DeviceSandbox> {
  * time cannot wait for the thread pool.
  */
 function confineDevices(): void {
-  useSynchronousZlibStreams();
-  useSynchronousWebAssembly();
+  useSynchronousNativeWork();
   const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
     const sandbox = runningSandbox();

@@ -4,6 +4,7 @@ import type { TopologyName } from "../../contracts/fault.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
+import { makeTemporalFollowDate } from "../../faults/temporal-now.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../service/plan.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
@@ -249,4 +250,5 @@ Date.now = now;
 globalThis.Date = new Proxy(Date, {
   construct: (target, args, newTarget) => Reflect.construct(target, args.length === 0 ? [now()] : args, newTarget),
 });
+(${makeTemporalFollowDate})();
 `;

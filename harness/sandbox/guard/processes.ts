@@ -3,6 +3,7 @@
 import { ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import workerThreads, { type WorkerOptions } from "node:worker_threads";
+import { loadBuiltinQuietly } from "../../core/quiet-builtin.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { SANDBOX_FILES, type SandboxSettings } from "../current.ts";
 import { findUnguardedProgram } from "./programs.ts";
@@ -61,6 +62,19 @@ export function guardProcesses(settings: SandboxSettings): void {
   }
   if (files !== "guarded") return;
   guardSignals(settings);
+  guardNativeCode(settings);
+
+  const { execve } = process;
+  if (execve)
+    process.execve = (file, args = [], env = process.env) => {
+      const envPairs = Object.entries(env).map(([name, value]) => `${name}=${value}`);
+      const confined = confine({ file, args: [...args], envPairs });
+      return execve(
+        confined.file,
+        confined.args,
+        Object.fromEntries(confined.envPairs.map((pair) => pair.split(/=(.*)/s))),
+      );
+    };
 
   // A thread with its own environment or flags reads NODE_OPTIONS again, instead of inheriting the preloads.
   workerThreads.Worker = new Proxy(workerThreads.Worker, {
@@ -74,13 +88,23 @@ export function guardProcesses(settings: SandboxSettings): void {
       return Reflect.construct(Worker, [file, { ...options, ...own }], subclass);
     },
   });
+}
 
-  const { dlopen } = process;
-  process.dlopen = (module, target, ...flags) => {
-    if (COMPUTES_ONLY.test(target)) return dlopen(module, target, ...flags);
+/** Refuses addons and the libraries of `node:ffi`, which can make any system call. */
+function guardNativeCode(settings: SandboxSettings): void {
+  function refuse(target: string): never {
     const message = recordRefusal({ action: "load", target }, listCallers(), settings);
     throw Object.assign(new Error(message), { code: "ERR_DLOPEN_DISABLED" });
-  };
+  }
+  const { dlopen } = process;
+  process.dlopen = (module, target, ...flags) =>
+    COMPUTES_ONLY.test(target) ? dlopen(module, target, ...flags) : refuse(target);
+
+  // Not an arrow function, because `DynamicLibrary` is called with `new`.
+  function refuseLibrary(path: string | null): never {
+    return refuse(path ?? process.execPath);
+  }
+  Object.assign(loadBuiltinQuietly("ffi") ?? {}, { dlopen: refuseLibrary, DynamicLibrary: refuseLibrary });
 }
 
 const fileOfProcess = (pid: number, { folder }: SandboxSettings): string =>

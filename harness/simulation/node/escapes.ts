@@ -10,7 +10,7 @@ import { UnavailableError } from "../../core/errors.ts";
 import { sum } from "../../statistics/sums.ts";
 import { findAddress } from "../net/names.ts";
 import { confinement } from "./confinement.ts";
-import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
+import { useSynchronousNativeWork } from "./native-work.ts";
 import { makeKeyPair, makeSecretKey, makeWebKey } from "./seeded-keys.ts";
 import { digest, isDeterministicSignature, sign, usesRandomPadding, verify } from "./web-crypto.ts";
 
@@ -27,8 +27,7 @@ export function closeEscapes(options?: EscapeOptions): void {
   dropUdpPackets();
   useSynchronousVariants();
   useSynchronousFilePromises();
-  useSynchronousZlibStreams();
-  useSynchronousWebAssembly();
+  useSynchronousNativeWork();
   useSynchronousWebCrypto();
   awaitWebCrypto();
   useSeededKeys();
@@ -56,6 +55,11 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   process: /^(kill|execve)$/,
   child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
+  // These locks, which are also `navigator.locks`, would be shared by all simulated processes.
+  "worker_threads.locks": /^(request|query)$/,
+  // These use the real timers of the event loop.
+  util: /^(debounce|throttle)$/,
+  net: /^BoundSocket$/,
   // A UDP socket cannot receive. `dropUdpPackets` handles the methods that send.
   "dgram.Socket.prototype": /^bind|Membership$/,
   tls: /^(connect|createServer)$/,

@@ -1,6 +1,7 @@
 import zlib from "node:zlib";
 
-// Makes zlib streams and WebAssembly compilation synchronous. Node runs them on other threads, for which virtual time does not wait.
+// Makes zlib streams, Blob streams and WebAssembly compilation synchronous. Node runs them on other threads or on the real event loop,
+// for which virtual time does not wait.
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -14,9 +15,27 @@ interface ZlibHandle {
   written?: () => void;
 }
 
-export function useSynchronousZlibStreams(): void {
+export function useSynchronousNativeWork(): void {
+  useSynchronousZlibStreams();
+  useSynchronousBlobStreams();
+  useSynchronousWebAssembly();
+}
+
+function useSynchronousBlobStreams(): void {
+  Blob.prototype.stream = function (this: Blob) {
+    return new ReadableStream({
+      type: "bytes",
+      pull: async (controller) => {
+        if (this.size > 0) controller.enqueue(await this.bytes());
+        controller.close();
+        controller.byobRequest?.respond(0);
+      },
+    });
+  };
+}
+
+function useSynchronousZlibStreams(): void {
   for (const name of ["Gzip", "BrotliCompress", "BrotliDecompress", "ZstdCompress", "ZstdDecompress"]) {
-    if (!(name in zlib)) continue;
     const { _handle: sample } = Reflect.construct(Reflect.get(zlib, name), []) as { _handle: ZlibHandle };
     const prototype = Object.getPrototypeOf(sample) as ZlibHandle;
     const { init, close } = prototype;
@@ -46,7 +65,7 @@ interface Wasm {
   instantiate(source: unknown, imports: unknown): Promise<object>;
 }
 
-export function useSynchronousWebAssembly(): void {
+function useSynchronousWebAssembly(): void {
   const { WebAssembly: wasm } = globalThis as unknown as { WebAssembly: Wasm };
   wasm.compile = async (bytes) => new wasm.Module(bytes);
   wasm.instantiate = async (source, imports) => {

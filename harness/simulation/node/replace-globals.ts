@@ -3,6 +3,7 @@ import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import perfHooks from "node:perf_hooks";
+import { makeTemporalFollowDate } from "../../faults/temporal-now.ts";
 import { VirtualNetwork } from "../net/network.ts";
 import { replaceNet } from "../net/replace-net.ts";
 import { loadLua } from "../redis/lua.ts";
@@ -46,6 +47,7 @@ export function replaceDate(wallMs = () => virtualTime().current.wallMs()): void
   VirtualDate.now = wallMs;
   TrueDate.prototype.constructor = VirtualDate;
   globalThis.Date = VirtualDate as unknown as DateConstructor;
+  makeTemporalFollowDate();
 }
 
 function replaceMonotonicClocks(): void {
@@ -144,12 +146,17 @@ export function replaceRandomNumbers(): void {
     const hex = bytes.toString("hex");
     return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
   };
+  const randomUUIDv7 = () => {
+    const time = Math.floor(Date.now()).toString(16).padStart(12, "0");
+    return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+  };
   Math.random = () => currentSimulation().random();
   Object.assign(crypto, {
     randomBytes,
     pseudoRandomBytes: randomBytes,
     randomInt,
     randomUUID,
+    randomUUIDv7,
     randomFillSync: fill,
     randomFill: (view: NodeJS.ArrayBufferView, ...rest: unknown[]) =>
       answer(fill(view, ...(rest.slice(0, -1) as number[])), rest.at(-1) as Done<unknown>),

@@ -94,10 +94,10 @@ export async function prepareLoader(): Promise<void> {
 /** @param innerParameters names that keep their values if the code declares them again with `var`, as they do in CommonJS */
 function compileModule(file: string, code: string, isAsync: boolean, innerParameters = ""): Evaluate {
   // Wrap the code in an inner function, so that it can declare its own `require` or `__dirname` without clashing with the parameters.
-  const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function (${innerParameters}) {`;
-  // Preserve column numbers, which the source maps of minified files need. For the same reason, the alias `$mport` has the length of
-  // `import`.
-  const position = { filename: file, columnOffset: -head.length };
+  const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function (${innerParameters}) {\n`;
+  // The head has its own line to preserve column numbers, which source maps and `assert.ok` need. For the same reason, the alias
+  // `$mport` has the length of `import`.
+  const position = { filename: file, lineOffset: -1 };
   return compileFunction(
     `${head}${code}\n}).call(this, ${innerParameters})`,
     PARAMETERS.split(" "),

@@ -3,7 +3,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { usesRealFileSystem, withRealFileSystem, withSimulatedFileSystem } from "../../core/disk.ts";
-import { tryOr } from "../../core/try-or.ts";
+import { loadBuiltinQuietly } from "../../core/quiet-builtin.ts";
 import { captureDeepStack } from "../../traffic/places/caller.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
@@ -119,25 +119,26 @@ function simulateStatfs(): void {
 
 /** Blocks the Node APIs that write files without going through `node:fs`, and so would reach the real disk. */
 function refuseOtherWriters(isOnDisk: PathFilter): void {
-  const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) =>
-    owner &&
-    replace(owner, called.replace(/.*\./, ""), (args, real) =>
-      isSimulated() && writes(args) ? refuseCall(called, ADVICE) : real(),
-    );
-  // Loads a built-in module without its ExperimentalWarning, since the user did not import it.
-  const builtin = (name: string) => {
-    const { emitWarning } = process;
-    process.emitWarning = () => {};
-    // A worker thread cannot load `trace_events` at all.
-    const module = tryOr(() => process.getBuiltinModule(`node:${name}`), undefined);
-    process.emitWarning = emitWarning;
-    return module;
+  const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) => {
+    const name = called.replace(/.*\./, "");
+    if (owner && name in owner)
+      replace(owner, name, (args, real) => (isSimulated() && writes(args) ? refuseCall(called, ADVICE) : real()));
   };
   refuse(process.report, "process.report.writeReport");
-  refuse(builtin("v8"), "v8.writeHeapSnapshot");
-  refuse(builtin("trace_events"), "trace_events.createTracing");
-  refuse(builtin("wasi"), "wasi.WASI", ([options]) => Object.keys(Object(options).preopens ?? {}).length > 0);
-  refuse(builtin("sqlite"), "sqlite.DatabaseSync", ([path]) => path !== ":memory:" && !isOnDisk(toAbsolute(path)));
+  refuse(loadBuiltinQuietly("v8"), "v8.writeHeapSnapshot");
+  refuse(loadBuiltinQuietly("trace_events"), "trace_events.createTracing");
+  refuse(
+    loadBuiltinQuietly("wasi"),
+    "wasi.WASI",
+    ([options]) => Object.keys(Object(options).preopens ?? {}).length > 0,
+  );
+  for (const name of ["dlopen", "DynamicLibrary"]) refuse(loadBuiltinQuietly("ffi"), `ffi.${name}`);
+  for (const name of ["Database", "DatabaseSync"])
+    refuse(
+      loadBuiltinQuietly("sqlite"),
+      `sqlite.${name}`,
+      ([path]) => path !== ":memory:" && !isOnDisk(toAbsolute(path)),
+    );
 }
 
 /** Converts a `node:fs` path argument to an absolute path. Returns undefined for other values, which the called function validates. */

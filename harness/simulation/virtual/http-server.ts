@@ -6,7 +6,8 @@ import { findSymbol } from "../net/sockets.ts";
 interface Parser {
   constructor: { kOnMessageBegin: number };
   [callback: number]: () => void;
-  headersCompleted(): boolean;
+  /** The latest request whose headers have arrived. */
+  incoming: http.IncomingMessage | null;
 }
 
 /** The connections of a server. Those in the middle of a request are active. */
@@ -65,6 +66,7 @@ function expireInVirtualTime(this: http.Server): void {
   connections.expired = (headersTimeoutMs, requestTimeoutMs) =>
     connections.active().filter((parser) => {
       const isOver = (limitMs: number) => limitMs > 0 && performance.now() - beginsMs.get(parser)! > limitMs;
-      return isOver(requestTimeoutMs) || (!parser.headersCompleted() && isOver(headersTimeoutMs));
+      const awaitsHeaders = parser.incoming?.complete ?? true;
+      return isOver(requestTimeoutMs) || (awaitsHeaders && isOver(headersTimeoutMs));
     });
 }

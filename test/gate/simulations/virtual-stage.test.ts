@@ -3,7 +3,6 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { runInNewContext } from "node:vm";
-import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { writeFault } from "../../../harness/contracts/command-fault.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../harness/contracts/search-faults.ts";
@@ -20,6 +19,16 @@ const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
 });
 const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
 afterAll(() => child.kill("SIGKILL"));
+
+function compileWithTsc(source, options) {
+  const compilerOptions = { ...options, noCheck: true, types: [], lib: ["ESNext"] };
+  const folder = project({
+    "main.ts": source,
+    "tsconfig.json": JSON.stringify({ compilerOptions, files: ["main.ts"] }),
+  });
+  execFileSync(process.execPath, [resolve("node_modules/typescript/bin/tsc"), "-p", folder]);
+  return readFileSync(join(folder, "main.js"), "utf8");
+}
 
 async function run(body, files = {}, faults = [], order = {}) {
   const folder = project({ "a.sim.mjs": simulationOf(body), ...files }, ["vitest"]);
@@ -109,7 +118,7 @@ describe("in a simulated Node process", () => {
         }
         console.log(JSON.stringify(Object.entries(new Order(7))));`;
       const expected = [];
-      const { outputText } = ts.transpileModule(main, { compilerOptions });
+      const outputText = compileWithTsc(main, compilerOptions);
       runInNewContext(outputText, { console: { log: (...words) => expected.push(words.join(" ")) } });
       const files = {
         "tsconfig.json": '{ "extends": "./base", /* a comment */ }',
@@ -139,7 +148,7 @@ describe("in a simulated Node process", () => {
       console.log(seen.class["design:paramtypes"], seen.upload["design:returntype"], seen.upload["design:paramtypes"]);
       for (const key of Object.keys(seen).sort()) if (key !== "class") console.log(key, seen[key]["design:type"]);`;
     const expected = [];
-    const { outputText } = ts.transpileModule(main, { compilerOptions });
+    const outputText = compileWithTsc(main, compilerOptions);
     runInNewContext(outputText, { console: { log: (...words) => expected.push(words.join(" ")) } });
     const files = { "tsconfig.json": JSON.stringify({ compilerOptions }) };
     expect(await printedBy("main.ts", main, { files })).toEqual(expected);
@@ -566,6 +575,13 @@ describe("the simulation sandbox", () => {
     ['try { process.report.writeReport(__dirname + "/made") } catch {}', /calls process\.report\.writeReport/],
     ['require("node:v8").writeHeapSnapshot(__dirname + "/made")', /calls v8\.writeHeapSnapshot/],
     ['require("node:fs").writeFileSync(__dirname + "/made", ""); require("./made")', /the changed file .*made/],
+    ['new (require("node:sqlite").Database)(__dirname + "/made")', /calls sqlite\.Database,/],
+    ['require("node:fs").mkstempSync(__dirname + "/made")', /calls fs\.mkstemp/],
+    ['require("node:ffi").dlopen("libc.so.6")', /calls ffi\.dlopen/],
+    ['navigator.locks.request("a", () => {})', /calls worker_threads\.locks\.request/],
+    ['require("node:util").debounce(() => {}, 10)', /calls util\.debounce/],
+    ['require("node:util").throttle(() => {}, 1, 10)', /calls util\.throttle/],
+    ['new (require("node:net").BoundSocket)()', /calls net\.BoundSocket/],
     ['require("node:fs").renameSync(__filename, __dirname + "/node_modules")', /fs\.rename onto the folder/],
     ['new (require("ioredis"))(process.env.REDIS_URL).geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
     ['require("node:dns").lookup("other.example", () => {})', /calls dns\.lookup/],

@@ -56,7 +56,7 @@ test("after SIGTERM, harness converge on a slow application reports one failure 
   const args = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --time 10m --json".split(" ");
   const child = execa(process.execPath, [bin, ...args], { cwd, reject: false, forceKillAfterDelay: false });
   for await (const line of child.iterable({ from: "stderr" }))
-    if (!child.killed && /[1-9]\d* violations/.test(line)) child.kill("SIGTERM");
+    if (!child.nodeChildProcess.killed && /[1-9]\d* violations/.test(line)) child.kill("SIGTERM");
   const { stdout, stderr } = await child;
   expect(stdout, stderr).not.toBe("");
   const { status, crdts } = JSON.parse(stdout);
@@ -83,15 +83,16 @@ test("a convergence search warns that it exceeded --time if loading the app and 
   expect(warnings).toContainEqual(expect.stringMatching(/--time is 3 ?s, but the run took/));
 }, 180_000);
 
-test.runIf(process.getBuiltinModule("node:sqlite"))(
-  "SQLite's time functions use the simulated device's clock, even in a column default",
-  async () => {
+test.each(["Database", "DatabaseSync"])(
+  "Temporal and the time functions of SQLite's %s use the simulated device's clock, even in a column default",
+  async (name) => {
     const text = defineTags(
       `environment: "node", check() {
       const { at, ms, type } = insert.get();
       assert.deepEqual([at, ms, type], [new Date().toISOString().slice(0, 19).replace("T", " "), Date.now(), "integer"]);
+      assert.equal(Temporal.Now.instant().epochMilliseconds, Date.now());
     }`,
-      `import { DatabaseSync } from "node:sqlite"; const db = new DatabaseSync("app.db");
+      `import { ${name} } from "node:sqlite"; const db = new ${name}("app.db");
     db.exec("CREATE TABLE IF NOT EXISTS log (at DEFAULT CURRENT_TIMESTAMP); CREATE INDEX IF NOT EXISTS days ON log (date(at))");
     const insert = db.prepare("INSERT INTO log DEFAULT VALUES RETURNING at, round(unixepoch('subsec') * 1000) AS ms, typeof(unixepoch()) AS type");`,
     );

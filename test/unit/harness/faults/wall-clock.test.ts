@@ -27,6 +27,11 @@ test.each([
   ["Date.now()", () => Date.now()],
   ["new Date()", () => Date.parse(new Date().toISOString())],
   ["the string of Date()", () => Date.parse(Date()) + 999],
+  ["Temporal.Now.instant()", () => Temporal.Now.instant().epochMilliseconds],
+  [
+    "Temporal.Now in a time zone",
+    () => Temporal.Now.plainDateTimeISO("Asia/Tokyo").toZonedDateTime("Asia/Tokyo").epochMilliseconds,
+  ],
   ["the clock itself", () => clock.now()],
 ])("a wall clock offset applies to %s", (_, read) => {
   clock.change({ offsetMs: 60_000 });
