@@ -112,7 +112,9 @@ async function serve(
     if (child.exitCode)
       throw new HarnessError(`${messageOf(error)}.`, { code: "SANDBOX_ENDED", exitCode: Math.max(child.exitCode, 64) });
     if (!(error instanceof HarnessError) || ["OWN_SERVER", CANNOT_ISOLATE].includes(error.code)) throw error;
-    error.message = [error.message, ...explain(error.message)].join("\n");
+    const message = [error.message, ...explain(error.message)].join("\n");
+    // Test runners print the stack, which has its own copy of the message.
+    Object.assign(error, { message, stack: error.stack?.replace(error.message, () => message) });
     const needsNamespaces = readRefusals(settings).some(({ action }) => action === "start" || action === "load");
     throw needsNamespaces || error.message.includes("Holdfast did not start ")
       ? new UnavailableError(error.message, { code: CANNOT_ISOLATE })
