@@ -1,7 +1,8 @@
-import { cpSync, readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { SIMULATED, SURFACE } from "./package.ts";
+import { RELEASES, releases, SIMULATED } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
 /** For each stored folder: an export of symptoms.sim.mjs, and the fault that breaks it. */
@@ -39,8 +40,10 @@ export async function recordSimulations({ work, harness, store, find }: Recorder
   await store("suite", ["explore", "rate-limiter", "broken/rate-limiter", "--seed", "7", "--schedules", "20"]);
 
   const shipped: { name: string }[] = JSON.parse((await harness(["list", "simulations", "--json"])).stdout);
-  const earlier = readFileSync(SURFACE, "utf8");
-  const isNew = (name: string) => !earlier.includes(` broken/${name}\n`);
+  const earlier = releases
+    .map((release) => execFileSync("tar", ["-tzf", join(RELEASES, `${release}.tar.gz`)]))
+    .join("");
+  const isNew = (name: string) => !earlier.includes(`${SIMULATED}/shipped-${name}/`);
   for (const { name } of shipped.filter(({ name }) => !name.startsWith("broken/") && isNew(name))) {
     await harness(["init", name]);
     await explore(`copied-${name}`, `simulations/${name}/${name}.sim.ts#broken`, "--cores", "1");
