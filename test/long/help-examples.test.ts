@@ -83,7 +83,7 @@ async function folderFor(example: string, env: Record<string, string>): Promise<
 
 /** Creates a project with a latest result and a base result to compare it with. */
 function folderToCompare(): string {
-  const cwd = join(folder, "compare");
+  const cwd = mkdtempSync(join(folder, "compare-"));
   const results = join(folder, "harness-results");
   cpSync(results, join(cwd, "harness-results"), { recursive: true, verbatimSymlinks: true });
   cpSync(join(results, "latest"), join(cwd, "base"), { recursive: true, dereference: true });

@@ -2,7 +2,6 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
-import { setTimeout } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
@@ -66,21 +65,15 @@ describe("ioredis", () => {
     expect(await client.incr("counter")).toBe(2);
   });
 
-  it("with autoResendUnfulfilledCommands off, never settles a command whose reply was lost, unless it has a timeout", async () => {
-    for (const limit of [{}, { commandTimeout: 300 }]) {
-      const { port, dropNextReply } = await relay();
-      const client = new Redis({ port, retryStrategy: () => 10, autoResendUnfulfilledCommands: false, ...limit });
-      client.on("error", () => {});
-      onTestFinished(() => client.disconnect());
-      await client.set("counter", 0);
-      dropNextReply();
-      const outcome = client.incr("counter").catch((error: Error) => error.message);
-      await new Promise((resolve) => client.once("ready", () => resolve(undefined)));
-      // The client has reconnected and works, so it has abandoned the INCR, which Redis did apply.
-      expect(await client.get("counter")).toBe("1");
-      if (limit.commandTimeout) expect(await outcome).toBe("Command timed out");
-      else expect(await Promise.race([outcome, setTimeout(500, "nothing")])).toBe("nothing");
-    }
+  it("with autoResendUnfulfilledCommands off, rejects a command whose reply was lost once it has reconnected", async () => {
+    const { port, dropNextReply } = await relay();
+    const client = new Redis({ port, retryStrategy: () => 10, autoResendUnfulfilledCommands: false });
+    client.on("error", () => {});
+    onTestFinished(() => client.disconnect());
+    await client.set("counter", 0);
+    dropNextReply();
+    await expect(client.incr("counter")).rejects.toThrow("Command aborted due to connection close");
+    expect(await client.get("counter")).toBe("1");
   });
 
   it("speaks RESP3 from version 6 on", async () => {

@@ -77,7 +77,7 @@ test("--time abandons a schedule that would take many times as long, and does no
 
 test("a convergence search warns that it exceeded --time if loading the app and shrinking took too long", async () => {
   const { warnings } = await searchFiles(
-    { "replicas.mjs": SLOW_APPLICATION },
+    { "replicas.mjs": defineSlowApplication(300) },
     { schedules: undefined, timeMs: 3_000, ops: 90 },
   );
   expect(warnings).toContainEqual(expect.stringMatching(/--time is 3 ?s, but the run took/));
