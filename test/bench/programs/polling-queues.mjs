@@ -1,7 +1,7 @@
 // A pg-boss worker that polls five queues at the default interval. With an argument, it adds the job of that id instead.
 import { createRequire } from "node:module";
 
-const PgBoss = createRequire(new URL("../../tools/", import.meta.url))("pg-boss");
+const { PgBoss } = createRequire(new URL("../../tools/", import.meta.url))("pg-boss");
 const QUEUES = ["receipts", "invoices", "exports", "webhooks", "reminders"];
 const [id] = process.argv.slice(2);
 const boss = new PgBoss(process.env.DATABASE_URL).on("error", console.error);
