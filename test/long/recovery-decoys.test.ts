@@ -38,7 +38,7 @@ test.for([
   ["cleared-ttl", "recovery", [], [...queued("worker-kill(on=command(SET XX))"), ...mayRepeat]],
   ["lost-permit", "recovery", [], [...queued("worker-kill(on=effect)"), ...mayRepeat]],
   ["skipped-redelivery", "exactly once", [], queued("worker-kill(on=command(SADD))")],
-  ["shorter-retry", "exactly once", [], stepped],
+  ["shorter-retry", "exactly once", ["Put the writes on both sides", "Keep a job in its queue"], stepped],
   [
     "repeated-transaction",
     "check",
