@@ -109,6 +109,12 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
         (!hasErrors(seen) || rootOf(seen).message.includes("the job was not done"))),
   },
   {
+    tags: ["ownership: deleted"],
+    // If two jobs of one worker acquire at once, the checks cannot tell whose key a third job's release deleted.
+    explains: (seen) =>
+      hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis && isWithinOneWorker(seen),
+  },
+  {
     tags: ["renewal: ran out"],
     // Attribute two holders after a key's expiry to the known renewal bug. Near a fault, the checks report only the two holders, and
     // not the missing renewal.
@@ -118,6 +124,9 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
       (seen.schedule.concurrency !== undefined || known.schedule.concurrency === undefined),
   },
 ];
+
+const isWithinOneWorker = (seen: FindingGroup): boolean =>
+  new Set(rootOf(seen).evidence.flatMap(({ op, worker }) => (op === "acquire" ? [worker] : []))).size === 1;
 
 const showsDeletion = (seen: FindingGroup): boolean =>
   rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");

@@ -83,6 +83,22 @@ test("once the search has found an early release, it blames that bug for a delet
   expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
 });
 
+test("a release that deletes other holders' keys explains an overlap of two jobs of one worker, if nothing else does", () => {
+  const known = seen(["ownership: deleted"], []);
+  const overlapOf = (...workers) =>
+    seen(
+      [TWO_HOLDERS],
+      ["redis-pause"],
+      { concurrency: 3 },
+      workers.map((worker) => ({ atNs: 1, op: "acquire", worker })),
+    );
+  expect(isSymptomOfSameBug(overlapOf(1, 1), known)).toBe(true);
+  expect(isSymptomOfSameBug(overlapOf(1, 2), known)).toBe(false);
+  const diagnosed = overlapOf(1, 1);
+  diagnosed.findings[0].diagnosis = { cause: "The jobs used different keys." };
+  expect(isSymptomOfSameBug(diagnosed, known)).toBe(false);
+});
+
 test("a known bug that stops renewals is blamed for an expired key only in schedules with the condition that triggers it", () => {
   const expired = (settings: Partial<Schedule>) =>
     seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
