@@ -150,6 +150,13 @@ import("holdfast").then(async (imported) => {
     expect({ stdout, stderr }).toEqual({ stdout: "true function function UNKNOWN_OPTION", stderr: "" });
   });
 
+  test("searches a CRDT in a program that is given on Node's command line", async () => {
+    const program =
+      'import { converge } from "holdfast"; console.log((await converge({ crdt: "or-set", schedules: 50, threads: 1 })).status);';
+    const { stdout, stderr } = await inFolder(process.execPath, "--input-type=module", "-e", program);
+    expect(stdout, stderr).toBe("passed");
+  });
+
   test("has types that accept the init files and valid calls, and reject invalid calls, in strict ESM and CommonJS", async () => {
     const use = `
   const result = await runLock({ lock: ["set-nx", new URL("file:///my-lock.ts")], ttl: "15s", duration: 4_000, ack: "after" });

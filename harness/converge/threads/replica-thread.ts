@@ -57,6 +57,8 @@ export async function startWorkerThread(
   const heartbeat = sharedWords(HEARTBEAT.length);
   const worker = new Worker(resolveDistFile("harness/converge/threads/entry.js"), {
     workerData: heartbeat,
+    // A thread inherits Node's flags, and Node refuses to run a file with the --input-type of `node -e`.
+    ...(process.execArgv.some((flag) => flag.startsWith("--input-type")) && { execArgv: [] }),
     resourceLimits: { maxOldGenerationSizeMb: HEAP_LIMIT_MB },
     ...(passOutput && { stdout: true, stderr: true }),
   });
