@@ -123,12 +123,13 @@ test("a run without faults shows neither", async () => {
 `,
     );
     const vitest = resolve("node_modules/vitest/vitest.mjs");
-    const { stdout, stderr, exitCode } = await execa(
+    const report = join(folder, "vitest.json");
+    const { stderr, exitCode } = await execa(
       process.execPath,
-      [vitest, "run", "--root", folder, "--reporter=json", "--testTimeout=60000"],
+      [vitest, "run", "--root", folder, "--reporter=json", `--outputFile=${report}`, "--testTimeout=60000"],
       { cwd: folder, reject: false },
     );
-    const { numPassedTests, testResults } = JSON.parse(stdout) as { numPassedTests: number; testResults: unknown };
+    const { numPassedTests, testResults } = JSON.parse(readFileSync(report, "utf8"));
     expect({ numPassedTests, exitCode }, `${stderr}\n${JSON.stringify(testResults, null, 1)}`).toEqual({
       numPassedTests: 3,
       exitCode: 0,
