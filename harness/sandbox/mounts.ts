@@ -3,7 +3,7 @@
 // 1. Every mount becomes read-only.
 // 2. An overlay covers the project, the home folder and the temporary folder. Its upper layer is in memory, and ends with the namespace.
 // 3. The folders that the user or Holdfast may really change are mounted over that.
-import { existsSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, readlinkSync, type Stats, statSync } from "node:fs";
 import { join, relative } from "node:path";
 import { shellLiteral as quote } from "../core/config/option.ts";
 import { listFolder } from "../core/env-files.ts";
@@ -39,7 +39,8 @@ function splitAtMounts(folder: string, mounts: readonly Mount[]): string[] {
   );
 }
 
-const isFolder = (path: string): boolean => statSync(path).isDirectory();
+const statOf = (path: string): Stats | undefined => statSync(path, { throwIfNoEntry: false });
+const isFolder = (path: string): boolean => statOf(path)?.isDirectory() ?? false;
 
 const byDepth = (a: { path: string }, b: { path: string }): number => a.path.length - b.path.length;
 
@@ -72,12 +73,16 @@ export function writeMountScript(
       .map((path) => ({ path, line: `protect ${quote(path)}` })),
     ...overlays.map((path, at) => ({
       path,
-      line: `overlay ${quote(path)} ${at} ${(statSync(path).mode & 0o7777).toString(8)}`,
+      line: `overlay ${quote(path)} ${at} ${((statOf(path)?.mode ?? 0) & 0o7777).toString(8)}`,
     })),
   ];
   const layers = quote(join(settings.folder, SANDBOX_FILES.layers));
   return [
-    'protect() { mount -n --rbind "$1" "$1" && mount -n -o remount,bind,ro "$1"; }',
+    // Other programs may remove a folder or a mount at any time, as they often do in the temporary folder.
+    `protect() {
+      failure=$(mount -n --rbind "$1" "$1" 2>&1 && mount -n -o remount,bind,ro "$1" 2>&1) || [ ! -e "$1" ] || { echo "$failure" >&2; false; }
+    }`,
+    'is_unmounted() { [ "$(mountpoint -q "$1" || echo $?)" = 32 ]; }',
     // Before Linux 5.11, only root can mount an overlay. The folder is then read-only.
     `overlay() {
       mkdir -m "$3" "upper$2" "work$2" && ln -s "$1" "lower$2"
@@ -91,7 +96,8 @@ export function writeMountScript(
       ...new Set(mounts.filter(({ path, isWritable }) => isWritable && !OF_KERNEL.test(path)).map(({ path }) => path)),
     ].map(
       // A mount that this user cannot reach needs no protection.
-      (path) => `mount -n -o remount,bind,ro ${quote(path)} 2> /dev/null || [ ! -r ${quote(path)} ]`,
+      (path) =>
+        `mount -n -o remount,bind,ro ${quote(path)} 2> /dev/null || [ ! -r ${quote(path)} ] || is_unmounted ${quote(path)}`,
     ),
     // A bind mount copies the flags of its source, so these are read-only.
     ...real.filter((path) => !writable.includes(path)).map(bind),

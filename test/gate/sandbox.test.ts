@@ -1,9 +1,13 @@
 // What the sandbox lets through when the user names it, and what it says about the rest.
 import { once } from "node:events";
-import { existsSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
+import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { SANDBOX_FILES } from "../../harness/sandbox/current.ts";
+import { writeMountScript } from "../../harness/sandbox/mounts.ts";
+import { findNamespaceLauncher } from "../../harness/sandbox/namespaces.ts";
 import { findPython } from "../support/interpreters.ts";
 import { folderForTest } from "../support/run-harness.ts";
 import { forbidNamespaces, harness, hasNamespaces, SYSTEMS } from "../support/sandbox.ts";
@@ -82,6 +86,16 @@ describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
 });
 
 describe.runIf(hasNamespaces)("with namespaces", () => {
+  test("a folder that another program removes while the sandbox opens does not stop it", async () => {
+    const [folder, removed, kept] = [folderForTest(), folderForTest(), folderForTest()];
+    mkdirSync(join(folder, SANDBOX_FILES.layers));
+    const script = writeMountScript({ folder, writable: [folder], protected: [removed, kept] }, [], []);
+    rmSync(removed, { recursive: true });
+    const [file, ...args] = findNamespaceLauncher()(script);
+    const { exitCode, stderr } = await execa(file, [...args, "touch", join(kept, "made")], { reject: false });
+    expect([exitCode, stderr, readdirSync(kept)]).toEqual([0, "", []]);
+  });
+
   test("the result names the files that the program changed in the layer", async () => {
     const cwd = project({ ...serviceAfter('fs.appendFileSync("payouts.csv", "1");'), "payouts.csv": "" });
     const { stdout } = await serve(cwd, ["--json"]);
