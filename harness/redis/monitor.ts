@@ -1,4 +1,4 @@
-import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { encodeRequest } from "./encode-request.ts";
@@ -90,9 +90,11 @@ export function watchServer({ address, onLine, onGap }: MonitorOptions): Monitor
 }
 
 function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerification }: RedisNodeAddress): Socket {
+  // TLS allows no IP address as a server name. The certificate is then checked against `host`.
+  const named = isIP(tlsServerName) ? {} : { servername: tlsServerName };
   if (path !== undefined) return connectTcp({ path });
   return tls
-    ? connectTls({ host, port, servername: tlsServerName, ...(tlsSkipsVerification && { rejectUnauthorized: false }) })
+    ? connectTls({ host, port, ...named, ...(tlsSkipsVerification && { rejectUnauthorized: false }) })
     : connectTcp({ host, port });
 }
 
