@@ -30,7 +30,8 @@ export function createClient(send: SendRequest, defaults: RequestInit = {}, cook
     registerHeaderSecrets(response.headers);
     for (const line of response.headers.getSetCookie())
       cookies.jar.setCookieSync(line.replace(/; *domain=[^;]*/gi, ""), COOKIE_ORIGIN + pathname, { ignoreError: true });
-    return response;
+    // The error of Node's own `json` has no frame of the scenario, whose line the report shows.
+    return Object.assign(response, { json: async (): Promise<unknown> => JSON.parse(await response.text()) });
   };
 }
 
