@@ -48,7 +48,7 @@ test.skipIf(python === undefined).each([
   [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
   [{ MISTAKE: "renews-after-error" }, "release", ["recovery-after-outage"]],
-  [{ MISTAKE: "rewrites-after-error" }, "ownership", ["renewal-after-takeover"]],
+  [{ MISTAKE: "rewrites-after-error" }, "mutual exclusion", ["renewal-after-takeover"]],
   [{ MISTAKE: "renewer-dies" }, "renewal", ["renewal-after-outage"]],
   [{ DOWN_SECONDS: "inf" }, "progress", ["recovery-after-outage"]],
   [{ DOWN_SECONDS: "6" }, undefined, []],
