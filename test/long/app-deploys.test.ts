@@ -3,7 +3,7 @@ import { project } from "../gate/virtual-project.ts";
 
 const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
   project().harness([
-    ...["app", "--virtual", "--json", "--seed", "2", "--schedules", "12", "--cores", "1", "--bail"],
+    ...["app", "--virtual", "--json", "--seed", "1", "--schedules", "12", "--cores", "1", "--bail"],
     ...["--only-faults", "worker-terminate", "--start", "node long-job.mjs {id}"],
     ...["--effect", `${effect} (\\S+)`, "--guarantee", guarantee],
     ...variables.flatMap((variable) => ["--env", variable]),

@@ -11,6 +11,7 @@ import { currentSimulation, setSimulation } from "../time/current-simulation.ts"
 import { replaceTimers } from "../time/replace-timers.ts";
 import { ORCHESTRATOR, VirtualTime } from "../time/virtual-time.ts";
 import { closeEscapes, type EscapeOptions, replace } from "./escapes.ts";
+import { patchIoredis } from "./ioredis.ts";
 import { patchNodeRedis } from "./node-redis.ts";
 
 const virtualTime = () => currentSimulation().time;
@@ -184,6 +185,7 @@ export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
   replaceGlobals(escapes);
+  patchIoredis();
   patchNodeRedis();
   loadLua();
 }

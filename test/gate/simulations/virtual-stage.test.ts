@@ -373,6 +373,18 @@ describe("in a simulated Node process", () => {
   });
 });
 
+test.each([false, true])(
+  "ioredis asks for no maintenance notices, which would shift stored schedules (fresh: %s)",
+  async (isFresh) => {
+    const files = {
+      "a.cjs": 'console.log(new (require("ioredis"))({ lazyConnect: true }).options.maintNotifications);',
+    };
+    expect((await run('sim.spawn("./a.cjs"); await sim.run("1s");', files, [], { isFresh })).lines).toEqual([
+      "disabled",
+    ]);
+  },
+);
+
 describe("the simulator's fidelity to Node", () => {
   test.each(["node-probes.mjs", "module-probes.cjs"])(
     "%s prints the same output as in real Node, on every run",
