@@ -334,6 +334,14 @@ describe("configuration", () => {
   });
 });
 
+test("on an older Node, the command names the version that it needs", async () => {
+  const older = 'data:text/javascript,Object.defineProperty(process.versions, "node", { value: "24.1.0" })';
+  const { exitCode, stderr } = await execa(process.execPath, ["--import", older, "bin/harness.js", "doctor"], {
+    reject: false,
+  });
+  expect([exitCode, stderr]).toEqual([69, expect.stringContaining("needs Node 26 or later, but this is Node 24.1.0")]);
+});
+
 test("the CLI exits quietly with 0 if its stdout pipe is closed early", async () => {
   const child = spawn(process.execPath, [bin, "lock", "--faults", faults, "--dry-run", "--json", "--duration", "1h"], {
     cwd: folder,

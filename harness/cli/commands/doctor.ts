@@ -17,7 +17,6 @@ import { withExternalServer } from "../../redis/topologies/external.ts";
 import { findNamespaceLauncher } from "../../sandbox/namespaces.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
-import { OLDEST_NODE } from "../oldest-node.ts";
 
 const group = "Output";
 const servers = "Redis";
@@ -157,10 +156,9 @@ function examineSandbox(): DoctorFinding {
     : { topic: "sandbox", state: "fine", text: "programs in any language can be isolated" };
 }
 
-export function examineNode(running: string = process.versions.node): DoctorFinding {
-  const isOld = Number.parseInt(running, 10) < OLDEST_NODE;
-  const text = isOld ? `${running}: ${OLDEST_NODE} or later is needed` : running;
-  return { topic: "node", state: isOld ? "missing" : "fine", text, facts: { version: running } };
+function examineNode(): DoctorFinding {
+  const version = process.versions.node;
+  return { topic: "node", state: "fine", text: version, facts: { version } };
 }
 
 function examineMachine(): DoctorFinding {

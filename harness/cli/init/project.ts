@@ -4,7 +4,6 @@ import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { readManifest } from "../../commands/manifest.ts";
 import { tryRunGit } from "../../commands/version.ts";
-import { OLDEST_NODE } from "../oldest-node.ts";
 
 export interface Project {
   /** The top of the repository. All other paths are relative to it. */
@@ -92,6 +91,9 @@ function findVersionFile(folder: string): string | undefined {
   const names = [".nvmrc", ".node-version", ...((volta ?? engines) ? ["package.json"] : [])];
   return names.map((name) => join(folder, name)).find((file) => existsSync(file));
 }
+
+/** The major version that `engines` in package.json requires. */
+const OLDEST_NODE = 26;
 
 /** Whether `actions/setup-node` would install a Node on which Holdfast does not run. It takes the newest version that a range allows. */
 function pinsOlderNode(file: string): boolean {

@@ -1,14 +1,5 @@
 import { expect, test } from "vitest";
-import { examineNode, examineNoise, examinePorts, examineTimers } from "../../../../../harness/cli/commands/doctor.ts";
-
-test.each([
-  ["26.0.0", "fine"],
-  ["27.1.0", "fine"],
-  ["25.9.0", "missing"],
-  ["20.19.0", "missing"],
-])("harness doctor reports Node %s as %s", (version, state) => {
-  expect(examineNode(version).state).toBe(state);
-});
+import { examineNoise, examinePorts, examineTimers } from "../../../../../harness/cli/commands/doctor.ts";
 
 test("harness doctor runs a check of the local ports", async () => {
   expect((await examinePorts()).topic).toBe("ports");
