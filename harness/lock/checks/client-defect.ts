@@ -1,4 +1,4 @@
-// Detects a defect of node-redis 5, so that the lock is not blamed for it. `simulation/node/node-redis.ts` observes the defect.
+// Detects a defect of node-redis 5, so that the lock is not blamed for it. `simulation/node/redis-clients.ts` observes the defect.
 
 import type { FindingClass } from "../../contracts/check.ts";
 import type { SampleDetail } from "../../contracts/history.ts";

@@ -11,8 +11,7 @@ import { currentSimulation, setSimulation } from "../time/current-simulation.ts"
 import { replaceTimers } from "../time/replace-timers.ts";
 import { ORCHESTRATOR, VirtualTime } from "../time/virtual-time.ts";
 import { closeEscapes, type EscapeOptions, replace } from "./escapes.ts";
-import { patchIoredis } from "./ioredis.ts";
-import { patchNodeRedis } from "./node-redis.ts";
+import { patchRedisClients } from "./redis-clients.ts";
 
 const virtualTime = () => currentSimulation().time;
 
@@ -185,7 +184,6 @@ export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
   replaceGlobals(escapes);
-  patchIoredis();
-  patchNodeRedis();
+  patchRedisClients();
   loadLua();
 }

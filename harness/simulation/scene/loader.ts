@@ -14,7 +14,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { readModuleSource } from "../../core/text-file.ts";
-import { patchIfIoredis } from "../node/ioredis.ts";
+import { disableMaintenanceNotices } from "../node/redis-clients.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
@@ -462,7 +462,7 @@ export class Loader {
       throw error;
     }
     module.loaded = true;
-    patchIfIoredis(file, module.exports);
+    disableMaintenanceNotices(file, module.exports);
     return module;
   }
 }

@@ -1,21 +1,36 @@
 import type { EventEmitter } from "node:events";
 import { createRequire } from "node:module";
+import { NO_MAINTENANCE_NOTICES } from "../../contracts/lock-adapter.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
 
 const CACHE_OF_CLASSES = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]single-entry-cache\.js$/;
 const SOCKET = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]client[/\\]socket\.js$/;
+const IOREDIS_OPTIONS = /[/\\]ioredis[/\\]built[/\\]redis[/\\]RedisOptions\.js$/;
 
-/** Patches each copy of node-redis that loads later, without changing its behavior. */
-export function patchNodeRedis(): void {
+let isInVirtualTime = false;
+
+/** Patches each copy of node-redis and ioredis that Node loads later on this thread. */
+export function patchRedisClients(): void {
+  isInVirtualTime = true;
   const { extensions } = createRequire(import.meta.url);
   const compile = extensions[".js"];
   extensions[".js"] = (module, file) => {
     compile(module, file);
+    disableMaintenanceNotices(file, module.exports);
     if (CACHE_OF_CLASSES.test(file)) module.exports.default = CacheOfClasses;
     if (!SOCKET.test(file) || !module.exports.default?.prototype.write) return;
     const { version } = createRequire(file)("../../../package.json");
     module.exports.default = watchLostWrites(module.exports.default, `node-redis ${version}`);
   };
+}
+
+/**
+ * Changes the default of ioredis in virtual time, if this file holds its options. A stored schedule then replays the same way after an
+ * upgrade of ioredis. The simulated Redis would refuse the request anyway.
+ */
+export function disableMaintenanceNotices(file: string, exports: unknown): void {
+  if (isInVirtualTime && IOREDIS_OPTIONS.test(file))
+    Object.assign(Object(exports).DEFAULT_REDIS_OPTIONS, NO_MAINTENANCE_NOTICES);
 }
 
 type RedisSocketClass = new (...args: never[]) => EventEmitter & { write(commands: Iterable<unknown>): void };

@@ -3,10 +3,10 @@ import { createRequire } from "node:module";
 import net from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
-import { patchNodeRedis } from "../../../../harness/simulation/node/node-redis.ts";
+import { patchRedisClients } from "../../../../harness/simulation/node/redis-clients.ts";
 import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
 
-patchNodeRedis();
+patchRedisClients();
 const { createClient, defineScript } = createRequire(import.meta.url)("@redis/client");
 const classOf = (options?: object): unknown => createClient(options).constructor;
 
