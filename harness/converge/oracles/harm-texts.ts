@@ -34,7 +34,9 @@ export function describeHarm(
       return {
         title: "Devices disagree on two writes with equal timestamps",
         cause: `${value} and "${rival}" both have ${stamp}.${isAmbiguous ? ` No message that reaches ${writer} contains "${rival}".` : ""}`,
-        fix: isAmbiguous ? undefined : "Break ties in the same way everywhere, for example by the writer's id.",
+        fix: isAmbiguous
+          ? undefined
+          : "Give each write of one device a later timestamp than its previous one, and break ties between devices by the writer's id.",
       };
     case "reverted":
       return {
