@@ -23,7 +23,7 @@ export const noCrashChecker: LockPropertyChecker = {
     },
     "hygiene: unplanned exit": {
       title: "A worker process ended by itself",
-      why: "The worker's exit was not caused by an injected fault.",
+      why: "Holdfast did not kill this worker. Its process crashed, or code in it called process.exit.",
       followsFrom: ["hygiene: unhandled error"],
     },
     "hygiene: leftovers": {
