@@ -121,7 +121,7 @@ const makeFifoRule = (kind: string): KeyRule => ({
 
 const STRIPE_HEADER: KeyRule = {
   read: ({ headers }) => headers["idempotency-key"],
-  advice: "Stripe's SDK adds a random key, so send an Idempotency-Key header that names the work.",
+  advice: "Send an Idempotency-Key header that names the work. The random key that Stripe's SDK adds is not enough.",
   followsStripe: true,
   rejectChange: rejectReusedKey,
 };
