@@ -6,6 +6,7 @@ import { formatCountWithNoun } from "../../core/words.ts";
 import { elideCommonPrefix } from "../../results/common-start.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
 import { suggestReadOnly } from "../../service/providers/advice.ts";
+import { findProvider } from "../../service/providers/providers.ts";
 import {
   isRedelivered,
   JOB_PAIR_SCENARIO,
@@ -261,7 +262,7 @@ function suggestNextSteps(
       "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );
   const hasOwnHint = isRedelivered(trial) && suggestReadOnly([table]).length > 0;
-  if (host !== undefined && !hasOwnHint && changes.every(({ row }) => row.host === host))
+  if (host !== undefined && !findProvider(host) && !hasOwnHint && changes.every(({ row }) => row.host === host))
     advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, add: ignore: ["${host}"]`);
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
   const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;
