@@ -16,7 +16,7 @@ test.each([
     "outbox and tie",
     [
       /during a sync never left .* no message ever carries .* with the next sync/,
-      /equal timestamps .* keeps .* Break ties/,
+      /equal timestamps .* keeps .* later timestamp than its previous one, and break ties/,
     ],
   ],
   ["no retry", [/upload had failed .* Retry an upload/]],
