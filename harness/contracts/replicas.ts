@@ -63,6 +63,8 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   create(context: AppContext): Awaitable<App>;
   /** What a user can do, by name. */
   actions: Readonly<Record<string, (app: App, pick: Picker) => unknown>>;
+  /** The actions that are meant to change no view, such as a compaction. Any other action without an effect prevents a pass. */
+  invisibleActions?: readonly string[];
   /** What a user sees, as plain data. At rest, it must be the same at all replicas. */
   view(app: App): Awaitable<View>;
   /** Throws, or returns false, if a user must never see this view. `app` is the replica that shows it. */

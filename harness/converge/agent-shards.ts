@@ -3,6 +3,7 @@ import type { AgentWork } from "../agents/agent.ts";
 import { signatureSchema } from "../agents/messages.ts";
 import { statusSchema } from "../results/common-schema.ts";
 import { convergeCrdtSchema } from "../results/converge-schema.ts";
+import { warningSchema } from "../verdict/warnings.ts";
 import type { ConvergeRun } from "./crdt-run.ts";
 import { type CrdtRef, convergePlanSchema } from "./plan.ts";
 import { counterexampleText } from "./replay-file.ts";
@@ -33,7 +34,7 @@ export const shardAnswerSchema = z.object({
     status: statusSchema,
     statusReason: z.string(),
     crdts: z.array(convergeCrdtSchema),
-    warnings: z.array(z.string()),
+    warnings: z.array(warningSchema),
     durationMs: z.number(),
     files: z.record(fileName, z.string()),
   }),

@@ -11,9 +11,22 @@ const CONDITIONS: Readonly<Partial<Record<EvidenceCounter, string>>> = {
     "A sync replaced a value that the only writer had written. If your code is meant to do that, add `syncChangesView: true`.",
 };
 
-export function listUndeclaredAssumptions({ name: arm, evidence = {} }: ConvergeCrdt): Property[] {
-  const message = Object.entries(CONDITIONS)
-    .flatMap(([counter, text]) => (counter in evidence ? text : []))
-    .join(" ");
+/** The evidence that says, for each action of an application, whether it ever changed a view. */
+export const VISIBLE_ACTIONS = "visible actions";
+
+export function listUndeclaredAssumptions({ name: arm, evidence = {}, assumptions = [] }: ConvergeCrdt): Property[] {
+  const counted = Object.entries(CONDITIONS).flatMap(([counter, text]) => (counter in evidence ? text : []));
+  const message = [...counted, ...assumptions, ...describeInvisibleActions(evidence)].join(" ");
   return message === "" ? [] : [{ name: "assumptions", arm, state: "not tested", message }];
+}
+
+/** An action that no view shows is either broken, or its data is not compared. Other properties report actions that never ran. */
+function describeInvisibleActions(evidence: NonNullable<ConvergeCrdt["evidence"]>): string[] {
+  const [completed, visible] = [Object(evidence.actions), Object(evidence[VISIBLE_ACTIONS])];
+  const names = Object.keys(visible).filter((name) => completed[name] && !visible[name]);
+  if (names.length === 0 || !("synced changes" in evidence)) return [];
+  const calls = names.map((name) => `${name}()`).join(", ");
+  return [
+    `No view ever showed an effect of ${calls}. Fix the action, or add its data to view(). If it is meant to change nothing visible, add \`invisibleActions: ${JSON.stringify(names)}\`.`,
+  ];
 }

@@ -2,6 +2,8 @@
 
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts";
+import type { Warning } from "../verdict/warnings.ts";
+import { VISIBLE_ACTIONS } from "./assumptions.ts";
 import type { PlanWithDefaults } from "./plan.ts";
 import { GARBAGE_COLLECTION, LATE_JOINER } from "./properties.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
@@ -18,7 +20,7 @@ export interface ConvergeRun extends Pick<ConvergeResult, "properties" | "leftOu
   status: Status;
   statusReason: string;
   crdts: ConvergeCrdt[];
-  warnings: string[];
+  warnings: Warning[];
   durationMs: number;
   /** The counterexample files, keyed by the path in each failure's `file` property. */
   files: Record<string, CounterexampleFile>;
@@ -28,7 +30,7 @@ export interface ConvergeRun extends Pick<ConvergeResult, "properties" | "leftOu
 export interface CrdtRun {
   crdt: ConvergeCrdt;
   files: Record<string, ReplayContent>;
-  warnings: string[];
+  warnings: Warning[];
   interrupted: boolean;
   /** True if the search got too little CPU time to support a verdict. */
   wasStarved?: boolean;
@@ -41,6 +43,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
   const skipsJoiners =
     evidence.has("broadcasts replayed to a late joiner") ||
     (evidence.has("skipped joiners") && !evidence.has("late joiners"));
+  const visible = coverage.visibleActions.union(new Set(facts.settledActions));
   const skipsCollection = facts.offers.includes(GARBAGE_COLLECTION) && coverage.deepSchedules === 0;
   const skipped = [
     ...(skipsJoiners ? ["a replica that joins late (add sync)"] : []),
@@ -54,6 +57,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     writesWaitFor: facts.writesWaitFor,
     untested: [...facts.untested],
     switchedOff: [...facts.switchedOff],
+    assumptions: facts.assumptions.length > 0 ? [...facts.assumptions] : undefined,
     // Omit the properties that never got checked. For example, only a sample of schedules checks garbage collection.
     offers: facts.offers.filter(
       (name) => (name !== GARBAGE_COLLECTION || !skipsCollection) && (name !== LATE_JOINER || !skipsJoiners),
@@ -62,6 +66,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
       ...Object.fromEntries([...evidence].sort()),
       ...(facts.actions && {
         actions: Object.fromEntries(facts.actions.map((name) => [name, coverage.actions.has(name)])),
+        [VISIBLE_ACTIONS]: Object.fromEntries(facts.actions.map((name) => [name, visible.has(name)])),
       }),
     },
     reached: coverage.reached,

@@ -1,6 +1,7 @@
 // The schedule generator turns a seed and an index into a schedule. There is only one: a seed repeats with the release that printed
 // it, while a counterexample holds its steps and replays with any later release.
 import { UsageError } from "../core/errors.ts";
+import { type Warning, warning } from "../verdict/warnings.ts";
 
 /** Results record this version, so that `compare` and `replay` know whether two seeds mean the same. Increase it when they would not. */
 export const GENERATOR = 10;
@@ -17,9 +18,12 @@ export function refuseOtherGenerator(generator = GENERATOR): void {
   );
 }
 
-export const warnOfOtherGenerator = (generator = GENERATOR): string[] =>
+export const warnOfOtherGenerator = (generator = GENERATOR): Warning[] =>
   generator === GENERATOR
     ? []
     : [
-        `The seed belongs to schedule generator ${generator}, so these schedules may differ from the original ones. To repeat a failure, run its file in counterexamples/ with harness replay.`,
+        warning(
+          "converge: other generator",
+          `The seed belongs to schedule generator ${generator}, so these schedules may differ from the original ones. To repeat a failure, run its file in counterexamples/ with harness replay.`,
+        ),
       ];

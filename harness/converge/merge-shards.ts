@@ -96,6 +96,7 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
     failed: Object.fromEntries(Object.entries(failed).sort(([a], [b]) => (a < b ? -1 : 1))),
     failures: bestFirst(bestOfEachCause(pieces.flatMap((piece) => piece.failures)).map(({ failure }) => failure)),
     alwaysRefused: first.alwaysRefused?.filter((kind) => pieces.every((piece) => piece.alwaysRefused?.includes(kind))),
+    assumptions: pieces.find(({ assumptions }) => assumptions)?.assumptions,
     offers: first.offers && [...new Set(pieces.flatMap((piece) => piece.offers ?? []))],
     withSeparateModules: mergeModuleControls(pieces),
     speeds: pieces.flatMap((piece) => piece.speeds ?? []),

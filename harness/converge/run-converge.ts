@@ -2,6 +2,7 @@
 // as a deliberately broken mutant (`--zoo`), and combines the results into a verdict. `runReplay` reruns a stored counterexample.
 
 import { resolveDistFile } from "../core/folders.ts";
+import { type Warning, warning, warningAbout } from "../verdict/warnings.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
 import { coverageOf } from "./crdt-run.ts";
@@ -131,7 +132,11 @@ async function runFuzz(
 
 /** Converts the report of a random search into the CRDT's entry in the run result. */
 function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport): CrdtRun {
-  const { coverage, counts, broken, elapsedMs, speeds } = report;
+  const { facts, coverage, counts, broken, elapsedMs, speeds } = report;
+  const missesSkew = readsSystemClock(ref, report) && facts.dependsOnClocks;
+  const assumptions = missesSkew
+    ? [...facts.assumptions, `${describeSystemClock(ref)} If time decides no conflict, declare \`conflict: "any"\`.`]
+    : facts.assumptions;
   const regions = plan.regions ?? MAX_REGIONS;
   const schedules = coverage.schedules + broken;
   const { failed, failures, files } = describeFailures(ref, plan, report.failures, counts);
@@ -141,7 +146,7 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
       regions,
       regionIds: report.facts.regionIds?.slice(0, regions + 1) ?? listRegionIds(ref).slice(0, regions),
       schedules,
-      ...coverageOf(report.facts, coverage),
+      ...coverageOf({ ...facts, assumptions }, coverage),
       schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,
       elapsedMs,
       failed,
@@ -151,7 +156,7 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
     },
     files,
     warnings: [
-      ...[...report.facts.warnings, ...(report.warnings ?? [])].map((warning) => `${ref.name}: ${warning}`),
+      ...[...report.facts.warnings, ...(report.warnings ?? [])].map((text) => warningAbout(ref.name, text)),
       ...warningsOf(ref, report),
       ...cutShortWarnings(ref, failures),
     ],
@@ -160,20 +165,24 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
   };
 }
 
-const isOwnModule = ({ path }: CrdtRef): boolean => !path.startsWith(resolveDistFile("workloads"));
+/** Only the user's own modules count, because the libraries behind some built-in CRDTs call `Date.now` internally. */
+const readsSystemClock = ({ path }: CrdtRef, { readsClock }: CampaignReport): boolean =>
+  readsClock && !path.startsWith(resolveDistFile("workloads"));
 
-function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignReport): string[] {
-  const { name } = ref;
-  // Warn only about the user's own modules, because the libraries behind some built-in CRDTs call `Date.now` internally.
-  const clock =
-    readsClock && isOwnModule(ref)
-      ? [
-          `${name} reads the system clock (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`,
-        ]
-      : [];
-  if (broken === 0 || interrupted) return clock;
-  const what = `${broken} schedule${broken === 1 ? "" : "s"}`;
-  return [...clock, `${name}: ${what} hung or crashed their thread, so their remaining steps were not tested.`];
+const describeSystemClock = ({ name }: CrdtRef): string =>
+  `${name} reads the system clock (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`;
+
+function warningsOf(ref: CrdtRef, report: CampaignReport): Warning[] {
+  const { broken, interrupted, facts } = report;
+  const warnings: Warning[] = [];
+  if (readsSystemClock(ref, report) && !facts.dependsOnClocks)
+    warnings.push(warning("converge: system clock", describeSystemClock(ref)));
+  if (broken > 0 && !interrupted) {
+    const what = `${broken} schedule${broken === 1 ? "" : "s"}`;
+    const text = `${ref.name}: ${what} hung or crashed their thread, so their remaining steps were not tested.`;
+    warnings.push(warning("converge: hung schedules", text));
+  }
+  return warnings;
 }
 
 /**

@@ -1,6 +1,7 @@
 import { UsageError } from "../core/errors.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { addCountsByName, sum } from "../statistics/sums.ts";
+import { type Warning, warning, warningAbout } from "../verdict/warnings.ts";
 import type { CrdtRun, RunContext } from "./crdt-run.ts";
 import { coverageOf } from "./crdt-run.ts";
 import type { CrdtRef } from "./plan.ts";
@@ -121,18 +122,21 @@ function crdtRunOf(
     },
   };
   const warnings = [
-    ...facts.warnings.map((warning) => `${ref.name}: ${warning}`),
+    ...facts.warnings.map((text) => warningAbout(ref.name, text)),
     ...hungWarnings(ref, broken),
     ...cutShortWarnings(ref, failures),
   ];
   return { crdt, files, warnings, interrupted: !exhausted && (signal?.aborted ?? false) };
 }
 
-function hungWarnings({ name }: CrdtRef, { length }: Findings["broken"]): string[] {
+function hungWarnings({ name }: CrdtRef, { length }: Findings["broken"]): Warning[] {
   if (length === 0) return [];
   const [what, parts] = length === 1 ? ["one schedule", "the part"] : [`${length} schedules`, "the parts"];
   return [
-    `${name}: ${what} hung or crashed their thread. Their remaining steps, and ${parts} of the search space after them, were not tested.`,
+    warning(
+      "converge: hung schedules",
+      `${name}: ${what} hung or crashed their thread. Their remaining steps, and ${parts} of the search space after them, were not tested.`,
+    ),
   ];
 }
 

@@ -6,6 +6,7 @@ import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-sc
 import { messageOf, UsageError } from "../core/errors.ts";
 import { refuseLargeFile } from "../core/text-file.ts";
 import { tryParseJson } from "../core/try-or.ts";
+import { type Warning, warning } from "../verdict/warnings.ts";
 import { decodeHistory } from "./export/binary.ts";
 import { binaryExportFormat } from "./export/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, listJournalFiles, readLines } from "./journal.ts";
@@ -67,9 +68,12 @@ export function explainIncompleteHistory({ header, torn, events }: StoredHistory
   return `${incomplete}: it has only ${events} of the run's ${header.events} events`;
 }
 
-export const truncatedLineWarnings = ({ torn }: StoredHistory): string[] =>
-  torn.map(
-    ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
+export const truncatedLineWarnings = ({ torn }: StoredHistory): Warning[] =>
+  torn.map(({ file, line }) =>
+    warning(
+      "lock: truncated journal",
+      `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
+    ),
   );
 
 /** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */

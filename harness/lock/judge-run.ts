@@ -9,6 +9,7 @@ import { findingTag, mergeFindingLists } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { mergePropertyResults } from "../verdict/verdict.ts";
+import { type Warning, warning } from "../verdict/warnings.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
 import { reportKeyspaceMismatches, reportUnrecoveredLocks } from "./benchmark/failures.ts";
 import { listThreadSafetyWarnings } from "./bridge/shared-module.ts";
@@ -30,7 +31,7 @@ export interface LockRunMeta
   extends Pick<LockResult, "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment"> {
   /** The file name of the plan in the run folder, and the hash of its text. */
   plan: { file: string; sha256: string; faultsText: string };
-  warnings?: readonly string[];
+  warnings?: readonly Warning[];
   /** True: the run was in virtual time. */
   simulated?: true | undefined;
   lacksRedis?: LockResult["lacksRedis"];
@@ -192,7 +193,7 @@ export function assembleLockResult(
     plainHandler: countDuplicatesWithoutDoneCheck(plan, all),
     duplicateExample: chooseDuplicateExample(plan, all),
     trials: trials.length > 0 ? [...trials] : undefined,
-    warnings: [...warnings, ...checkErrors],
+    warnings: [...warnings, ...checkErrors.map((text) => warning("lock: error in a check", text))],
     doubts: unknown.length > 0 ? [...unknown] : undefined,
   };
 }
@@ -250,7 +251,7 @@ function unansweredServers(armRounds: readonly ArmRound[]): string[] {
 }
 
 /** Warns of what the checks could not see in the command trace of each lock. */
-export function traceWarnings({ plan, armRounds }: CheckedRun): string[] {
+export function traceWarnings({ plan, armRounds }: CheckedRun): Warning[] {
   const locks = plan.arms
     .filter((arm) => !isControl(arm))
     .map(({ name }) => ({ name, rounds: armRounds.filter(({ arm }) => arm === name).map(indexRoundEvents) }));
@@ -266,17 +267,20 @@ interface TracedLock {
   rounds: readonly RoundIndex[];
 }
 
-function traceGaps({ name, rounds }: TracedLock): string[] {
+function traceGaps({ name, rounds }: TracedLock): Warning[] {
   const gaps = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "gap"));
   if (gaps.length === 0) return [];
   const totalNs = sum(gaps, ({ detail }) => Number(detail?.forNs));
   const times = gaps.length === 1 ? "once" : `${gaps.length} times`;
   return [
-    `The command trace of ${name} was interrupted ${times}, for ${formatNanoseconds(totalNs)} in all. This happens when a server stops. The keys of locks that were held during a gap were not checked.`,
+    warning(
+      "lock: gap in the trace",
+      `The command trace of ${name} was interrupted ${times}, for ${formatNanoseconds(totalNs)} in all. This happens when a server stops. The keys of locks that were held during a gap were not checked.`,
+    ),
   ];
 }
 
-function untimedCommands({ name, rounds }: TracedLock): string[] {
+function untimedCommands({ name, rounds }: TracedLock): Warning[] {
   if (rounds.every(hasExactTraceTimes)) return [];
   const timed = rounds.flatMap((index) =>
     [...measureTraceDelays(index)].filter(
@@ -287,6 +291,9 @@ function untimedCommands({ name, rounds }: TracedLock): string[] {
   const untimed = commands.length - timed.length;
   if (untimed <= 0) return [];
   return [
-    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${formatNanoseconds(MAX_TRACE_DELAY_NS)} late. The checks ignored these times.`,
+    warning(
+      "lock: untimed commands",
+      `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${formatNanoseconds(MAX_TRACE_DELAY_NS)} late. The checks ignored these times.`,
+    ),
   ];
 }

@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { addCountsByName } from "../statistics/sums.ts";
 import { mergeCoverageEvidence } from "../verdict/evidence.ts";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
@@ -200,6 +201,8 @@ export const convergeCrdtSchema = z.object({
   writesWaitFor: z.string().optional(),
   /** The faults that were skipped because the data type declares them unsupported, as with `survivesOldBackups: false`. */
   untested: z.array(z.string()).optional(),
+  /** The conditions that a pass would rest on, but that the data type does not declare. Each makes the verdict UNKNOWN. */
+  assumptions: z.array(z.string()).optional(),
   /** The disabled options that would have increased this data type's coverage. */
   switchedOff: z.array(z.enum(["copies", "overlap"])).optional(),
   /** The names of the properties that apply to this data type. */
@@ -277,7 +280,7 @@ export const convergeResultSchema = z.object({
       example: convergeFailureSchema.optional(),
     })
     .optional(),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
   /** The shards from which this result was merged, if the run was distributed. */
   shards: z.array(mergedShardSchema).optional(),
 });

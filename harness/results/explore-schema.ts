@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
 import { faultTimeSpanSchema } from "./matrix-schema.ts";
 
@@ -95,7 +96,7 @@ export const exploreResultSchema = z.object({
    * search ran out of time.
    */
   margins: z.array(marginSchema),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
   /** The names of the failure scenarios that ran on real processes, if the lock could not be simulated. */
   realTrials: z.array(z.string()).optional(),
 });

@@ -10,6 +10,7 @@ import {
 } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
+import { type Warning, warning } from "../verdict/warnings.ts";
 import { findingTag, MISSING_TIMEOUT } from "./causes.ts";
 import type { Result } from "./result-schema.ts";
 import {
@@ -105,7 +106,10 @@ export function applyAcceptedFindings<Judged extends Result>(
       !matchesKnownFinding(entries, found) &&
       entries.findLast((one) => matchesKnownFinding([one], { ...found, size: undefined }));
     return entry
-      ? `A known finding of ${found.subject} now affects ${describeAffectedJobCount(found)} jobs, but only ${describeAffectedJobCount(entry)} were accepted.`
+      ? warning(
+          "any: known finding has grown",
+          `A known finding of ${found.subject} now affects ${describeAffectedJobCount(found)} jobs, but only ${describeAffectedJobCount(entry)} were accepted.`,
+        )
       : [];
   });
   const marked = putNewFirst({ ...result, properties, known, warnings: [...new Set([...warnings, ...grown])] });
@@ -115,13 +119,16 @@ export function applyAcceptedFindings<Judged extends Result>(
 }
 
 /** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */
-function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly IdentifiedFinding[]): string[] {
+function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly IdentifiedFinding[]): Warning[] {
   const narrow = entries.filter(({ faults }) => faults !== undefined);
   const hidden = found.filter((one) => one.faults?.length === 0 && !matchesKnownFinding(narrow, one));
   const wide = entries.filter((entry) => hidden.some((one) => matchesKnownFinding([entry], one)));
   if (wide.length === 0) return [];
   return [
-    `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeFindingKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
+    warning(
+      "any: wide known finding",
+      `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeFindingKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
+    ),
   ];
 }
 

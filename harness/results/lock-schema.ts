@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema } from "../verdict/property.ts";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { defectSchema } from "./explore-schema.ts";
 import { lockTestSchema } from "./lock-tests.ts";
@@ -621,7 +622,7 @@ export const lockResultSchema = z.object({
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),
   /** Suspicious lock behavior that caused no violation. */
   suspicions: z.array(findingSchema).optional(),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
   /** Reasons to doubt the run, as sentences. If there is one, the run cannot pass. */
   doubts: z.array(z.string()).optional(),
 });

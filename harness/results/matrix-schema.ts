@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
@@ -45,7 +46,7 @@ export const matrixResultSchema = z.object({
   scenarios: z.array(z.object({ name: z.string(), summary: z.string() })),
   cells: z.array(matrixCellSchema),
   selfTest: z.array(selfTestCaseSchema).optional(),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
   /** The shards from which this result was merged, if the run was distributed. */
   shards: z.array(mergedShardSchema).optional(),
 });

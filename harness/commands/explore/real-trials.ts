@@ -7,6 +7,7 @@ import { judgeRun } from "../../lock/judge-run.ts";
 import { listUntestedFailureCases } from "../../lock/judge-trials.ts";
 import { loadCustomChecks } from "../../lock/own-checks.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
+import { warning } from "../../verdict/warnings.ts";
 import type { CommandIo } from "../io.ts";
 import {
   isRedisMissingError,
@@ -40,6 +41,9 @@ export async function judgeLockOnRealProcesses(
     findings: judged.findings.map(toStoredFinding),
     defects: [],
     realTrials: plan.trials.map(({ scenario }) => scenario),
-    warnings: [explainRealProcessFallback(reason), ...judged.warnings.map(({ message }) => message)],
+    warnings: [
+      explainRealProcessFallback(reason),
+      ...judged.warnings.map(({ message }) => warning("lock: findings", message)),
+    ],
   };
 }

@@ -43,6 +43,7 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
 import { sandboxOptions } from "../../sandbox/options.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
+import type { Warning } from "../../verdict/warnings.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
@@ -87,7 +88,7 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   /** Messages that tell the user which settings Holdfast chose or adjusted automatically. */
   adjustments?: readonly string[];
   /** Assumptions about the locks that may be wrong, as sentences. */
-  warnings?: readonly string[];
+  warnings?: readonly Warning[];
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
 }

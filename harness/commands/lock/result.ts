@@ -13,12 +13,13 @@ import { loadCustomChecks } from "../../lock/own-checks.ts";
 import { formatPlannedFaults, listPlanCaveats } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
+import type { Warning } from "../../verdict/warnings.ts";
 import type { LockRequest } from "./request.ts";
 
 export function buildLockRunMetadata(
   { plan, config, replay, lacksRedis, tests, warnings = [] }: LockRequest,
   storedPlan: { file: string; sha256: string },
-): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "tests" | "plan"> & { warnings: string[] } {
+): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "tests" | "plan"> & { warnings: Warning[] } {
   return {
     config,
     replay,

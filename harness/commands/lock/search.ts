@@ -15,6 +15,7 @@ import { USUAL_WARNING } from "../../results/causes.ts";
 import type { LockResult, LockSearchSummary } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { type Warning, warning, warningAbout } from "../../verdict/warnings.ts";
 import { withRelativeSourceLocations } from "../explore/defect-source.ts";
 import { formatLockArgument, makeRealProcessCrossCheck, prepareLockForSearch } from "../explore/explore.ts";
 import { announceDefects, sortDefectsBySeverity, storeDefect } from "../explore/found-defects.ts";
@@ -36,7 +37,7 @@ export interface BackgroundLockSearch {
 interface LockSearchResults {
   explored: LockSearchSummary[];
   trials: PlannedTrial[];
-  warnings: string[];
+  warnings: Warning[];
   /** Why the run cannot pass, as sentences. */
   doubts: string[];
   /** For each lock that could not be simulated, the reason. */
@@ -99,7 +100,10 @@ export function searchLocksForDefects(
     const unusual = describeHarmless(explored.suspicions.filter(({ tag }) => tag !== USUAL_WARNING));
     // Warn about harmless oddities only in the user's own lock. Users cannot fix a built-in lock, so only the report
     // lists its oddities.
-    const warnings = [...explored.warnings, ...(unusual && !isBuiltInWorkload(lock.module) ? [unusual] : [])];
+    const warnings = [
+      ...explored.warnings,
+      ...(unusual && !isBuiltInWorkload(lock.module) ? [warning("lock: findings", unusual)] : []),
+    ];
     const findings = [...defects.flatMap((one) => one.findings), ...defects.flatMap((one) => one.consequences)];
     const earlier = found.explored.flatMap((one) => one.defects ?? []).length;
     found.explored.push({
@@ -113,7 +117,7 @@ export function searchLocksForDefects(
       ),
       command: writeCommand(lock, seed, io, plan.checks),
     });
-    found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
+    found.warnings.push(...warnings.map((text) => warningAbout(`${lock.name} in virtual time`, text)));
     if (explored.doubt) found.doubts.push(explored.doubt);
     // Skip replaying the defects on real processes if the plan has no extra failure rounds (trials), because replays need the same
     // local servers and proxy.
@@ -133,9 +137,15 @@ export function searchLocksForDefects(
   async function replaceSearch(lock: MatrixLock, reason: string): Promise<void> {
     if (signal.aborted) return;
     found.unsimulated.set(lock.name, reason);
-    const told = plan.trials ? explainRealProcessFallback(reason) : `${reason} Connection faults were not tested.`;
-    found.warnings.push(`${lock.name} was not tested in virtual time: ${told}`);
-    if (plan.trials) found.trials.push(...(await planFallbackLockTrials(lock, plan, lastRound + found.trials.length)));
+    const subject = `${lock.name} was not tested in virtual time`;
+    if (!plan.trials) {
+      found.doubts.push(
+        `${subject}: ${reason} Connection faults were not tested. To run without them, add search to --skip-tests.`,
+      );
+      return;
+    }
+    found.warnings.push(warningAbout(subject, explainRealProcessFallback(reason)));
+    found.trials.push(...(await planFallbackLockTrials(lock, plan, lastRound + found.trials.length)));
   }
 
   const searching = (async () => {

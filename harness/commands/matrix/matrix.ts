@@ -28,6 +28,7 @@ import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { sandboxOptions } from "../../sandbox/options.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
@@ -337,8 +338,10 @@ function metaOf({ plan, config, replay, replayOf, failOn, locks }: MatrixRequest
     failOn,
     warnings: [
       ...(plan.virtual ? [SIMULATED] : []),
-      ...missing.map(({ name, missing: why }) => `${name} did not run: ${why}.`),
-      ...(plan.shard ? [`This is part ${plan.shard.index + 1} of ${plan.shard.count} of the matrix.`] : []),
+      ...missing.map(({ name, missing: why }) => warning("matrix: lock not installed", `${name} did not run: ${why}.`)),
+      ...(plan.shard
+        ? [warning("matrix: one shard", `This is part ${plan.shard.index + 1} of ${plan.shard.count} of the matrix.`)]
+        : []),
     ],
   };
 }

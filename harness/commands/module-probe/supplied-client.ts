@@ -6,6 +6,7 @@ import { globSync } from "tinyglobby";
 import { findClientLibrary, REDIS_LIBRARIES, readImports, readSource } from "../../lock/call/imports.ts";
 import type { InjectedRedisClient } from "../../lock/matrix/cells.ts";
 import { findPackageVersion, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+import { warning } from "../../verdict/warnings.ts";
 
 /** Packages whose clients take the same arguments as those of another package. */
 const SAME_API: Readonly<Record<string, string>> = {
@@ -29,10 +30,10 @@ export function describeSuppliedClient(file: string): InjectedRedisClient {
     file,
   );
   if (!other) return { name };
-  const warning =
+  const text =
     `Holdfast passed the lock a client of ${name}, but ${relative(process.cwd(), other.path)} creates a client of the package "${other.library}". ` +
     "These libraries take different arguments. If your application passes that client to the lock, test a module that does the same.";
-  return { name, warning };
+  return { name, warning: warning("lock: another client in the project", text) };
 }
 
 /** The first source file in the lock's package that creates a client of one of these libraries. */

@@ -6,6 +6,7 @@ import { readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { languageBridgeFolder } from "../../lock/bridge/languages.ts";
 import type { Result } from "../../results/result-schema.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { scenarioFiles } from "./scenario.ts";
 import { templates } from "./templates.ts";
 
@@ -29,6 +30,6 @@ export function warnOfExamples<Tested extends Result>(result: Tested, cwd: strin
   const files = [lock, crdt, program].flat().map((text) => resolve(cwd, String(text).replace(/\(\w+=.*/s, "")));
   const names = files.filter((file) => /\.([cm]?[jt]s|py|rb|php)$/.test(file) && isUnchangedExample(file));
   if (names.length === 0) return result;
-  const warning = `This run tested ${names.length === 1 ? "an example" : "examples"} from harness init (${names.map((file) => basename(file)).join(", ")}), not your code. Run npx harness scan to see what can be tested in this project.`;
-  return { ...result, warnings: [warning, ...result.warnings] };
+  const text = `This run tested ${names.length === 1 ? "an example" : "examples"} from harness init (${names.map((file) => basename(file)).join(", ")}), not your code. Run npx harness scan to see what can be tested in this project.`;
+  return { ...result, warnings: [warning("any: example from init", text), ...result.warnings] };
 }

@@ -1,4 +1,5 @@
 import { DEFAULT_ELEMENTS, DEFAULT_VALUES, type Field, type SetField } from "../../contracts/crdt-fields.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise } from "../task.ts";
 import { nthUniqueValue, show, storeValue, UnstorableValue } from "../values.ts";
@@ -26,10 +27,12 @@ interface Unsupported {
   kind: "value" | "element" | "delete" | "remove" | "decrement";
   /** The index of the unsupported value in DEFAULT_VALUES, or of the element in DEFAULT_ELEMENTS. */
   index?: number;
-  /** The replica's wrong behaviour, as text for the warning, such as `shows null`. */
+  /** The replica's wrong behaviour, as text for the report, such as `shows null`. */
   how: string;
-  /** True if the replica rejected the operation with an error code. That is harmless, so the search still generates the operation. */
+  /** True if the replica rejected the operation with an error code. The search still generates such an operation. */
   isRefused?: boolean;
+  /** True for a value whose write throws, that JSON cannot represent, or that is RESERVED. */
+  isHarmless?: boolean;
 }
 
 export const NOTHING_PROBED: ProbeResult = { unsupported: [] };
@@ -82,24 +85,40 @@ const DECLARATIONS = {
   decrement: "decrements",
 } as const;
 
-/** Formats the warnings about unsupported values and operations, grouped by field and kind. */
-export function probeWarnings({ unsupported, undefinedFields = [] }: ProbeResult): string[] {
-  const groups = new Map<string, Unsupported[]>();
-  for (const each of unsupported) {
-    const key = JSON.stringify([each.field, each.kind]);
-    groups.set(key, [...(groups.get(key) ?? []), each]);
-  }
-  const warnings = [...groups.values()].map((group) => {
-    const { field, kind } = group[0]!;
+/** Groups the skipped values and operations by field and kind, and starts a sentence for each group. */
+function describeUnsupported(unsupported: readonly Unsupported[]): (Unsupported & { text: string })[] {
+  const groups = Map.groupBy(unsupported, ({ field, kind }) => JSON.stringify([field, kind]));
+  return [...groups.values()].map((group) => {
     const list = group.map((each) => `${nameOf(each)} (${each.how})`).join(", ");
-    return `${field} does not support ${list}. The search skipped these values. To choose the tested values yourself, declare \`${DECLARATIONS[kind]}\`.`;
+    return { ...group[0]!, text: `${group[0]!.field} does not support ${list}.` };
   });
-  const shown = undefinedFields.map(
-    (field) =>
-      `${field} returns undefined until it is first written, so an unwritten field cannot be told from a written undefined. Declare \`default: undefined\`.`,
-  );
-  return [...warnings, ...shown];
 }
+
+export function probeWarnings({ unsupported, undefinedFields = [] }: ProbeResult): Warning[] {
+  const skipped = describeUnsupported(unsupported.filter(({ isHarmless }) => isHarmless)).map(({ text, kind }) =>
+    warning(
+      "converge: special values",
+      `${text} The search skipped these values. To choose the tested values yourself, declare \`${DECLARATIONS[kind]}\`.`,
+    ),
+  );
+  const shown = undefinedFields.map((field) =>
+    warning(
+      "converge: undefined before the first write",
+      `${field} returns undefined until it is first written, so an unwritten field cannot be told from a written undefined. Declare \`default: undefined\`.`,
+    ),
+  );
+  return [...skipped, ...shown];
+}
+
+/** Describes what the search skipped although it may be a bug. Only the adapter's author can tell, by declaring it. */
+export const probeAssumptions = ({ unsupported }: ProbeResult): string[] =>
+  describeUnsupported(unsupported.filter(({ isHarmless }) => !isHarmless)).map(({ text, kind }) => {
+    const declaration =
+      kind === "value" || kind === "element"
+        ? `list the supported ones in the field's \`${DECLARATIONS[kind]}\``
+        : `add \`${DECLARATIONS[kind]}: false\` to the field`;
+    return `${text} If that is intended, ${declaration}.`;
+  });
 
 function nameOf({ kind, index = 0 }: Unsupported): string {
   if (kind === "value") return show(DEFAULT_VALUES[index]);
@@ -108,6 +127,9 @@ function nameOf({ kind, index = 0 }: Unsupported): string {
 }
 
 const isRegister = (field: Field) => field.type === "register" || field.type === "map";
+
+/** Many correct CRDTs use `null` as their tombstone, and a plain object cannot hold the key `__proto__`. */
+const RESERVED: readonly unknown[] = [null, "__proto__"];
 
 /** Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is a failure. */
 const isLostInJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
@@ -129,6 +151,11 @@ type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 interface ValueRoundTrip {
   where: string;
   steps: RecordedStep[];
+}
+
+interface FailedRoundTrip {
+  failure: Failure;
+  where: string;
 }
 
 interface Outcome {
@@ -281,17 +308,17 @@ class Probe {
         steps: [other, set, other],
       }));
       const leaves = isLostInJson(value) ? ways.map(({ where, steps }) => ({ where, steps: [set, ...steps] })) : [];
-      const how = await this.firstFailure([{ where: "", steps: [set] }, ...overwrites, ...leaves]);
-      if (how !== undefined) found.push({ field: field.name, kind: "value", index, how });
+      const failed = await this.firstFailure([{ where: "", steps: [set] }, ...overwrites, ...leaves]);
+      if (failed) found.push({ field: field.name, kind: "value", index, ...describeLoss(value, failed) });
       else if (others.length > 0) others.push(set);
     }
     return found;
   }
 
-  private async firstFailure(ways: readonly ValueRoundTrip[]): Promise<string | undefined> {
+  private async firstFailure(ways: readonly ValueRoundTrip[]): Promise<FailedRoundTrip | undefined> {
     for (const { where, steps } of ways) {
       const { failure } = await this.run(steps);
-      if (failure !== undefined) return `${describeSymptom(failure)}${where}`;
+      if (failure !== undefined) return { failure, where };
     }
     return undefined;
   }
@@ -305,7 +332,7 @@ class Probe {
     for (const [index, element] of DEFAULT_ELEMENTS.entries()) {
       const { failure } = await this.run([operation(field, { kind: "add", element })]);
       if (failure !== undefined)
-        found.push({ field: field.name, kind: "element", index, how: describeSymptom(failure) });
+        found.push({ field: field.name, kind: "element", index, ...describeLoss(element, { failure, where: "" }) });
     }
     return found;
   }
@@ -359,8 +386,11 @@ class Probe {
   }
 }
 
-const describeSymptom = ({ thrown, actual }: Failure): string =>
-  thrown ? actual : `shows ${actual.replace("(absent)", "nothing")}`;
+function describeLoss(value: unknown, { failure, where }: FailedRoundTrip): Pick<Unsupported, "how" | "isHarmless"> {
+  const { thrown, actual } = failure;
+  const symptom = thrown ? actual : `shows ${actual.replace("(absent)", "nothing")}`;
+  return { how: `${symptom}${where}`, isHarmless: Boolean(thrown) || isLostInJson(value) || RESERVED.includes(value) };
+}
 
 const elementOf = (field: SetField): string => (field.elements ?? DEFAULT_ELEMENTS)[0]!;
 

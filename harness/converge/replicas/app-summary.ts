@@ -4,7 +4,7 @@ import type { World } from "../world/world.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
-import { warnOfMissingApi } from "./missing-apis.ts";
+import { describeMissingApis } from "./missing-apis.ts";
 import { BACKLOG_CHANGES } from "./steps.ts";
 
 export function summarizeAppForReport({ adapter, hasServer, capabilities }: World) {
@@ -32,12 +32,13 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
   ];
   return {
     actions,
+    settledActions: [...(profile?.visibleActions ?? []), ...(definition.invisibleActions ?? [])],
     regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => getReplicaId(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
     testsBacklog: maxBacklog > 0,
     switchedOff: [],
-    warnings: profile?.missingApis.map(warnOfMissingApi) ?? [],
+    ...describeMissingApis(profile?.missingApis ?? []),
   };
 }
 

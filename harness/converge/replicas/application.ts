@@ -58,6 +58,8 @@ export interface ObservedAppBehavior {
   persistsData: boolean;
   /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
   messagesPerSync: number;
+  /** The actions that changed a view when they ran one at a time. */
+  visibleActions: readonly string[];
   /** Browser APIs that the simulation lacks and the application tried to use, but that did not prevent it from syncing. */
   missingApis: readonly MissingApi[];
 }

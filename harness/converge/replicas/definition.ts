@@ -38,6 +38,7 @@ const definitionSchema = z.object({
   actions: z
     .record(z.string(), functionSchema, "must be an object of functions")
     .refine((actions) => Object.keys(actions).length > 0, "needs at least one action"),
+  invisibleActions: z.array(z.string(), "must be a list of action names").optional(),
   view: functionSchema,
   check: optionalFunction,
   checkAtRest: optionalFunction,
@@ -163,11 +164,15 @@ function findSyncOptionProblem(definition: ReplicasDefinition): OptionProblem | 
     : undefined;
 }
 
-function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): OptionProblem | undefined {
-  const names = Object.keys(actions);
-  const unknown = typeof losesNoUpdate === "object" ? losesNoUpdate.find((name) => !names.includes(name)) : undefined;
-  if (unknown === undefined) return undefined;
-  return ["losesNoUpdate", `\`losesNoUpdate\` names "${unknown}", and the actions are ${names.join(", ")}.`];
+function findUnknownAction(definition: ReplicasDefinition): OptionProblem | undefined {
+  const names = Object.keys(definition.actions);
+  for (const member of ["losesNoUpdate", "invisibleActions"] as const) {
+    const given = definition[member];
+    const unknown = typeof given === "object" ? given.find((name) => !names.includes(name)) : undefined;
+    if (unknown !== undefined)
+      return [member, `\`${member}\` names "${unknown}", and the actions are ${names.join(", ")}.`];
+  }
+  return undefined;
 }
 
 /** @throws UsageError if `mocks`, `globals`, `env` or `scripts` is invalid */

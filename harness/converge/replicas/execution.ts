@@ -139,7 +139,9 @@ export class ScheduleExecution {
 
   /** Records that all replicas have synced. */
   recordFullSync(): void {
-    const { time, replicas } = this.devices;
+    const { time, replicas, application } = this.devices;
+    const cause = this.history.findOnlyCause(replicas[0]!.view, application.profile?.initialData?.view);
+    if (cause) this.world.coverage.visibleActions.add(cause.step.name);
     this.history.recordFullSync(replicas[0]!.view, (act) => time.listTimers().length > 0 && !this.isSettledNoOp(act));
   }
 
@@ -363,6 +365,7 @@ export class ScheduleExecution {
       };
     };
     const changesBefore = this.changes;
+    const wasBusy = device.isSyncing || device.isBusy;
     const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
 
     this.used.add(`${step.name}()`);
@@ -372,6 +375,9 @@ export class ScheduleExecution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
+    // If anything else ran on the replica meanwhile, only the next full sync can show what this action has changed.
+    const ranAlone = !step.beside && !wasBusy && device.answeredRequests === answeredRequests;
+    if (ranAlone && hasChangedLocalView(act)) world.coverage.visibleActions.add(step.name);
     // After a connection fault, mark unconfirmed actions as having an unknown outcome, because an offline device may drop them or
     // queue them invisibly.
     if (device.hadConnectionFault) history.noteLoss();

@@ -130,6 +130,16 @@ export class ActionHistory {
       act.isIndeterminate ||= !hasChangedLocalView(act) && !(act.outcome === "returned" && act.isAnswered);
   }
 
+  /**
+   * Returns the action that has changed the view since the last full sync, if no other action can have done so.
+   * @param initialView what a new replica shows after its first sync, if that differs from what it shows before
+   */
+  findOnlyCause(view: unknown, initialView: unknown): ActionRecord | undefined {
+    const [act, other] = this.unsynced;
+    if (!act || other) return undefined;
+    return same(view, this.lastFullSync ? this.lastFullSync.view : (initialView ?? act.viewBefore)) ? undefined : act;
+  }
+
   /** Records that all replicas have synced. If nothing changed and a timer is pending, the last action may be debounced, so its outcome is marked unknown. */
   recordFullSync(view: unknown, mayWaitForTimer: (act: ActionRecord) => boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];

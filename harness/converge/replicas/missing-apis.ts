@@ -1,5 +1,7 @@
 // Detects failures that may be caused by a browser API that the simulation lacks, so that they are not reported as bugs in the
 // application. This works even if the application catches the exception.
+
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { Application } from "./application.ts";
 import { definitionError } from "./definition.ts";
 import type { MissingApi } from "./sandbox.ts";
@@ -25,5 +27,19 @@ export async function ruleOutMissingApis(
   throw definitionError(application.path, "environment", problem, suspect.place);
 }
 
-export const warnOfMissingApi = ({ name, place = "the application", advice }: MissingApi): string =>
-  `${place} uses ${name}, which devices do not have. The exception was caught, so this run tested the fallback instead. ${advice}`;
+/** The missing APIs through which a browser may store or send the application's data. */
+const CARRIES_DATA =
+  /Worker|^caches|^Cache|^cookieStore|^WebTransport|^WebSocketStream|^RTC|^FileSystem|\.getDirectory|Beacon/;
+
+/** A browser would not run the fallback that was tested. That matters only if the application's data takes that way. */
+export function describeMissingApis(apis: readonly MissingApi[]): { warnings: Warning[]; assumptions: string[] } {
+  const describe = ({ name, place = "the application", advice }: MissingApi): string =>
+    `${place} uses ${name}, which devices do not have. The exception was caught, so this run tested the fallback instead. ${advice}`;
+  const carriesData = ({ name }: MissingApi): boolean => CARRIES_DATA.test(name);
+  return {
+    warnings: apis
+      .filter((api) => !carriesData(api))
+      .map((api) => warning("converge: missing browser API", describe(api))),
+    assumptions: apis.filter(carriesData).map(describe),
+  };
+}

@@ -96,7 +96,12 @@ export async function profileApplication(
       messagesPerSync = await countMessagesPerSync(execution);
     });
   }
+  // Run the actions one at a time too, so that even a short search knows which of them change a view.
+  begin();
+  world.coverage.visibleActions.clear();
+  await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), syncAfterEachAction);
   return {
+    visibleActions: [...world.coverage.visibleActions],
     missingApis,
     messagesPerSync,
     hasExpiringData,
@@ -128,6 +133,19 @@ async function runEveryAction(execution: ScheduleExecution): Promise<void> {
   if (canRestartReplicas(devices.application)) await execution.perform({ event: "restart", region });
   if (definition.saveServer) await execution.perform({ event: "restart", region: REGION_IDS[0]! });
   await checkFinalState(execution);
+}
+
+async function syncAfterEachAction(execution: ScheduleExecution): Promise<void> {
+  const { actions } = execution.devices.application;
+  // Before each action, the first one runs again, because it usually adds the data that the others need.
+  const names = [...actions, ...actions.flatMap((name) => [actions[0]!, name])];
+  if (!(await syncUntilIdle(execution))) return;
+  execution.recordFullSync();
+  for (const [at, name] of names.entries()) {
+    await execution.perform({ event: "action", id: at + 1, region: REGION_IDS[1]!, name, seed: 2 * at, picks: [] });
+    if (!(await syncUntilIdle(execution))) return;
+    execution.recordFullSync();
+  }
 }
 
 async function countMessagesPerSync(execution: ScheduleExecution): Promise<number> {

@@ -5,6 +5,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
+import type { Warning } from "../../verdict/warnings.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { BACKLOG_INDEX } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
@@ -66,7 +67,7 @@ export interface CampaignReport {
    * result.
    */
   withSeparateModules?: "passed" | "failed" | undefined;
-  warnings?: readonly string[];
+  warnings?: readonly Warning[];
 }
 
 /**

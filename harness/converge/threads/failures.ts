@@ -1,5 +1,6 @@
 import { formatReplayCommand, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { type ConvergeCrdt, type ConvergeFailure, failureCauseKey } from "../../results/converge-schema.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { GENERATOR } from "../generator.ts";
 import { convergeDefaults } from "../options.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
@@ -310,12 +311,15 @@ function describeUnrepeatable(
 }
 
 /** Returns a warning if shrinking stopped early, so that some counterexamples may not be minimal. */
-export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeFailure[]): string[] {
+export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeFailure[]): Warning[] {
   const count = failures.filter(({ shrinkingCutShort }) => shrinkingCutShort).length;
   if (count === 0) return [];
   const what = count === 1 ? "one counterexample" : `${count} counterexamples`;
   return [
-    `${name}: ${what} may not be minimal, because shrinking was cut short. To shrink one fully, run the command that is shown with it.`,
+    warning(
+      "converge: shrinking cut short",
+      `${name}: ${what} may not be minimal, because shrinking was cut short. To shrink one fully, run the command that is shown with it.`,
+    ),
   ];
 }
 

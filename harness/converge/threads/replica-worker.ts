@@ -8,6 +8,7 @@ import { withRealFileSystem } from "../../core/disk.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import { withStorageErrors, writeAllBytes } from "../../core/storage-error.ts";
+import type { Warning } from "../../verdict/warnings.ts";
 import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import {
@@ -15,6 +16,7 @@ import {
   narrowAdapter,
   type ProbeResult,
   probeAdapter,
+  probeAssumptions,
   probeWarnings,
 } from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
@@ -71,11 +73,17 @@ export interface AdapterFacts {
   offers: readonly string[];
   writesLate: boolean;
   /** Warnings about the adapter for the report, such as values that it does not support. */
-  warnings: readonly string[];
-  /** The operation kinds whose rejection `warnings` already mentions, so that it is not reported twice. */
+  warnings: readonly Warning[];
+  /** The conditions that a pass would rest on, each with the line that declares it. */
+  assumptions: readonly string[];
+  /** True if a field resolves its conflicts by timestamps, so that clock skew must be tested. */
+  dependsOnClocks: boolean;
+  /** The operation kinds whose rejection `assumptions` already mentions, so that it is not reported twice. */
   knownRefusals: readonly string[];
   /** For a `defineReplicas` application: its action names, its replica ids, and the features that its definition leaves untestable. */
   actions?: readonly string[];
+  /** The actions whose effect the search need not see: the profile has seen it, or the definition says that there is none. */
+  settledActions?: readonly string[];
   regionIds?: readonly string[];
   leftOut?: readonly string[];
   /** True if the search should end with a large backlog. */
@@ -157,7 +165,7 @@ export class ReplicaWorker {
     this.probed = probed;
     this.chunks = undefined;
     const { world } = this.opened.runner;
-    const { broken, writesWaitFor, hlc } = world.adapter;
+    const { broken, writesWaitFor, hlc, fields } = world.adapter;
     return {
       sometimes: listPossibleSituations(world),
       broken: broken && { wrongThought: broken.wrongThought, caughtBy: [...broken.caughtBy] },
@@ -169,7 +177,12 @@ export class ReplicaWorker {
       ],
       offers: offeredProperties(world),
       writesLate: world.capabilities.writesLate,
-      warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.capabilities.hasStamps ? [NO_STAMP] : [])],
+      warnings: probeWarnings(probed),
+      assumptions: [
+        ...probeAssumptions(probed),
+        ...(hlc !== undefined && !world.capabilities.hasStamps ? [NO_STAMP] : []),
+      ],
+      dependsOnClocks: hlc !== undefined || fields.some((field) => "conflict" in field && field.conflict === "lww"),
       knownRefusals: probed.unsupported.filter(({ isRefused }) => isRefused).map(({ kind }) => kind),
       ...(world.adapter.application && summarizeAppForReport(world)),
     };

@@ -1,6 +1,7 @@
 // Checks whether a verdict depends on replicas sharing module-level variables, as they do without the `environment` option. A shared
 // clock or id counter can hide a bug or cause one, so some schedules are rerun with separate module instances.
 
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import type { FoundFailure } from "../search/found-failures.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
@@ -26,7 +27,7 @@ export interface ModuleControl {
   /** The result of the reruns with separate module instances. Set only if it differs from the search's result. */
   outcome?: "passed" | "failed";
   /** A warning that the failures were, or may have been, caused by replicas sharing an npm package's state. */
-  warning?: string;
+  warning?: Warning;
 }
 
 const ADVICE = 'Add `environment: "node"` or "browser" to give each replica its own copy.';
@@ -49,7 +50,10 @@ export async function runModuleControl(
   };
   let shared = "modules and packages";
   const doubt = (): ModuleControl => ({
-    warning: `the replicas share the state of their ${shared}, which may cause this failure. ${ADVICE}`,
+    warning: warning(
+      "converge: shared packages",
+      `the replicas share the state of their ${shared}, which may cause this failure. ${ADVICE}`,
+    ),
   });
   try {
     if (!(await thread.call("separateModules", ref, false))) return {};
@@ -66,7 +70,11 @@ export async function runModuleControl(
     shared = `packages (${packages.join(", ")})`;
     await thread.call("separateModules", ref, true);
     const remaining = await findRemainingFailure();
-    if (!remaining) return { outcome: "passed", warning: `the shared state is in the replicas' ${shared}.` };
+    if (!remaining)
+      return {
+        outcome: "passed",
+        warning: warning("converge: shared packages", `the shared state is in the replicas' ${shared}.`),
+      };
     return failed.some(({ oracle, index }) => oracle === remaining.oracle && index === remaining.index) ? {} : doubt();
   } catch {
     // The rerun is inconclusive: the user's file may be unable to load in a sandbox, for example because it starts a thread.

@@ -1,6 +1,7 @@
 // Limits how far the test of a `defineReplicas` application may overrun `--time`. Some overrun is unavoidable, because one schedule,
 // or one attempt to shrink it, can take seconds.
 import { formatDurationMs } from "../../core/config/units.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { PlanWithDefaults } from "../plan.ts";
 
 const GRACE_SHARE = 1 / 4;
@@ -18,7 +19,7 @@ export interface PhaseTimes {
   afterMs: number;
 }
 
-export function warnOfOverrun(plan: PlanWithDefaults, { loadMs, searchMs, afterMs }: PhaseTimes): string[] {
+export function warnOfOverrun(plan: PlanWithDefaults, { loadMs, searchMs, afterMs }: PhaseTimes): Warning[] {
   const { timeMs = 0 } = plan;
   const totalMs = loadMs + searchMs + afterMs;
   const toleratedMs = Math.max(ANNOUNCED_OVERRUN.factor * timeMs, timeMs + ANNOUNCED_OVERRUN.ms);
@@ -27,6 +28,9 @@ export function warnOfOverrun(plan: PlanWithDefaults, { loadMs, searchMs, afterM
     formatDurationMs(Math.round(ms)),
   );
   return [
-    `--time is ${limit}, but the run took ${total}: ${load} to load the application, ${search} to search, and ${after} to shrink and confirm the result.`,
+    warning(
+      "converge: over its time",
+      `--time is ${limit}, but the run took ${total}: ${load} to load the application, ${search} to search, and ${after} to shrink and confirm the result.`,
+    ),
   ];
 }

@@ -76,6 +76,8 @@ export class Coverage {
   readonly evidence = new Map<EvidenceCounter, number>();
   /** The names of the application's actions that have completed at least once. */
   readonly actions = new Set<string>();
+  /** The names of the actions that have changed a view at least once. */
+  readonly visibleActions = new Set<string>();
   /** The largest numbers of operations and of rows in any single schedule. */
   reached = { operations: 0, rows: 0 };
   /** Examples of data loss that the application's design tolerates. They are reported as "not guaranteed", and do not fail the run. */
@@ -109,6 +111,7 @@ export class Coverage {
     this.skipped += other.skipped;
     for (const [unit, times] of other.evidence) this.count(unit, times);
     for (const name of other.actions) this.actions.add(name);
+    for (const name of other.visibleActions) this.visibleActions.add(name);
     this.limits = keepShortestLossExamples([...this.limits, ...other.limits]);
     this.agreement = mergeConvergenceTimes([this.agreement, other.agreement]);
     this.reach("operations", other.reached.operations);
@@ -125,6 +128,7 @@ export class Coverage {
     this.skipped = 0;
     this.evidence.clear();
     this.actions.clear();
+    this.visibleActions.clear();
     this.limits = [];
     this.agreement = undefined;
     this.reached = { operations: 0, rows: 0 };
@@ -164,6 +168,7 @@ export class Coverage {
     return {
       evidence: [...this.evidence],
       actions: [...this.actions],
+      visibleActions: [...this.visibleActions],
       reached: { ...this.reached },
       limits: this.limits,
       agreement: this.agreement,
@@ -184,6 +189,7 @@ const ENOUGH_REFUSALS = 20;
 export interface CoverageNumbers {
   evidence: readonly [EvidenceCounter, number][];
   actions: readonly string[];
+  visibleActions: readonly string[];
   reached: Coverage["reached"];
   limits: readonly ToleratedDataLoss[];
   agreement: ConvergenceTimes | undefined;

@@ -8,6 +8,7 @@ import { nullJournal } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { detectLockLanguage } from "../bridge/languages.ts";
 import { hasFixedLockKey } from "../call/call.ts";
 import {
@@ -33,7 +34,7 @@ export interface BenchmarkResults {
   fullLoad: PeakThroughput[];
   benchmarkCrashes: BenchmarkCrash[];
   /** One sentence for each benchmark that could not finish, or whose figure includes more than the lock. */
-  warnings: string[];
+  warnings: Warning[];
 }
 
 interface BenchmarkOptions extends WorkerSetup {
@@ -100,12 +101,16 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     results.fullLoad.push(await throughputOf(armRound, workers, options));
     if (isBridged(lock) && !detectLockLanguage(lock))
       results.warnings.push(
-        `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
+        warning(
+          "lock: benchmark",
+          `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
+        ),
       );
   } catch (error) {
     // Wait for a possible worker crash to be recorded, which happens just after the call to that worker rejects.
     await setImmediate();
-    if (!signal.aborted) results.warnings.push(`The ${name} of ${arm} was not measured: ${messageOf(error)}`);
+    if (!signal.aborted)
+      results.warnings.push(warning("lock: benchmark", `The ${name} of ${arm} was not measured: ${messageOf(error)}`));
   } finally {
     workers.kill();
     reference?.kill();
@@ -134,7 +139,10 @@ async function addSingleWorkerCosts(
       await unlessAborted(signal, worker.connect(nullJournal(BigInt(startedAtMonotonicNs))));
       return await awaitWorkers(worker, start(worker), limitMs, signal);
     } catch (error) {
-      if (!signal.aborted) results.warnings.push(`The ${what} of ${arm} was not measured: ${messageOf(error)}`);
+      if (!signal.aborted)
+        results.warnings.push(
+          warning("lock: benchmark", `The ${what} of ${arm} was not measured: ${messageOf(error)}`),
+        );
       return undefined;
     } finally {
       worker.kill();

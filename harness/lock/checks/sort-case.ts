@@ -2,6 +2,7 @@ import type { Limit } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { faultWindows, isInterruptingFault, listDataLossOrClockFaults } from "../../history/fault-windows.ts";
 import { findingTag } from "../../results/causes.ts";
+import { LOCK_FINDING_WARNINGS } from "../../verdict/warnings.ts";
 import type { Anomaly, ClassifiedAnomaly, LockPropertyChecker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
@@ -95,7 +96,7 @@ function gatherFacts(
   return {
     limit,
     isExcused: Boolean(limit && plan.excusesLimits),
-    isHarmless: found.isHarmless ?? text.suspicion === true,
+    isHarmless: (found.isHarmless ?? text.suspicion === true) && found.tag in LOCK_FINDING_WARNINGS,
     isKnownDefect: found.tag === defect,
     isPremise: scenario?.premises?.some((premise) => findingTag(premise) === found.tag) === true,
     isFenced: Boolean(text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced),

@@ -8,6 +8,7 @@ import {
   type WatchedProcess,
 } from "../../simulation/process/simulation-process.ts";
 import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import { describeLongLease, findToleranceMargins, type ToleranceMargin } from "./margins.ts";
@@ -42,7 +43,7 @@ export interface LockExploration extends LockSearchResult {
   /** The longest pause, delay or clock jump that the lock tolerates. Empty in a regression test or a quick search. */
   margins: ToleranceMargin[];
   /** What the search could not test, as sentences. */
-  warnings: string[];
+  warnings: Warning[];
   /** Describes the operation that could not be simulated, if one ended the search. */
   gap?: string;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. */
@@ -51,8 +52,10 @@ export interface LockExploration extends LockSearchResult {
 
 /** The extra time for measuring fault tolerance margins, as a fraction of the search's time budget. */
 const MARGINS_SHARE = 0.5;
-const MARGINS_MISSING =
-  "There was not enough time to measure how much delay and clock skew the lock tolerates. Increase --time.";
+const MARGINS_MISSING = warning(
+  "lock: margins not measured",
+  "There was not enough time to measure how much delay and clock skew the lock tolerates. Increase --time.",
+);
 
 /**
  * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.

@@ -10,6 +10,7 @@ import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { findingTag } from "../../results/causes.ts";
 import type { Contrast } from "../../results/explore-schema.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { LockRound } from "../checks/round.ts";
 import { acquiresDuring } from "../checks/trace.ts";
 import { selectTimelineFaults } from "../matrix/judge-cell.ts";
@@ -67,7 +68,7 @@ export interface ObservedLockBehavior {
   ownLeaseMs: number;
   ownTimes: LockTimings;
   /** What the search cannot test, and settings that look wrong, as sentences. */
-  warnings: string[];
+  warnings: Warning[];
   /** Why the lock cannot pass even if no defect is found. */
   doubt: string | undefined;
 }
@@ -86,10 +87,13 @@ export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Pro
 }
 
 /** Warns of a fixed TTL below one second. A job that outlasts its TTL does not fail the search, so no check reports this mistake. */
-function warnOfShortLease({ chosenTtlMs, capabilities }: LockRound, renewal: LockCapabilities["renewal"]): string[] {
+function warnOfShortLease({ chosenTtlMs, capabilities }: LockRound, renewal: LockCapabilities["renewal"]): Warning[] {
   if (!chosenTtlMs || chosenTtlMs >= 1_000 || capabilities.keepsTtl || renewal !== "none") return [];
   return [
-    `The lock's TTL is only ${chosenTtlMs} ms, so it does not protect a longer job. Check the unit: PX takes milliseconds, and EX takes seconds.`,
+    warning(
+      "lock: short TTL",
+      `The lock's TTL is only ${chosenTtlMs} ms, so it does not protect a longer job. Check the unit: PX takes milliseconds, and EX takes seconds.`,
+    ),
   ];
 }
 
@@ -117,9 +121,11 @@ async function observeRenewal(
   return { renewal, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
 }
 
-const LOSS_NOT_TOLD =
+const LOSS_NOT_TOLD = warning(
+  "lock: job is not told of a loss",
   "This lock renews its key, but cannot tell a job that the lock is lost. Call work(signal) with an AbortSignal, and abort it when no renewal " +
-  "has succeeded for almost one TTL. The search will then test that signal too.";
+    "has succeeded for almost one TTL. The search will then test that signal too.",
+);
 
 export function findFirstHolder(round: LockRound): FirstLockHolder | undefined {
   const { index } = round;

@@ -2,6 +2,7 @@
 import { HarnessError } from "../../core/errors.ts";
 import { isDirectClientCommand } from "../../history/trace-events.ts";
 import { isStuck } from "../../simulation/process/simulation-process.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { LockRound } from "../checks/round.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
@@ -42,5 +43,8 @@ export function findUncontendedFailure({ index, trace, holds, capabilities }: Lo
 export const stripRealProcessAdvice = (reason: string): string =>
   reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "");
 
-export const explainRealProcessFallback = (reason: string): string =>
-  `${stripRealProcessAdvice(reason)} The lock got trials on real processes instead.`;
+export const explainRealProcessFallback = (reason: string): Warning =>
+  warning(
+    "lock: real trials instead of the search",
+    `${stripRealProcessAdvice(reason)} The lock got trials on real processes instead.`,
+  );

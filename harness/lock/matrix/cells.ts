@@ -5,6 +5,7 @@ import type { Scenario, ScenarioJob, ScenarioLock } from "../../contracts/scenar
 import { randomStream } from "../../core/random-stream.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
+import type { Warning } from "../../verdict/warnings.ts";
 import { hasFixedLockKey } from "../call/call.ts";
 
 interface MatrixShape {
@@ -95,7 +96,7 @@ export interface InjectedRedisClient {
   /** The Redis client library and its version, such as `ioredis 5.4.1`. */
   name: string;
   /** Set if the project creates clients of another library. */
-  warning?: string;
+  warning?: Warning;
 }
 
 /** Looks up the queue and job implementations that failure scenarios refer to by name. */

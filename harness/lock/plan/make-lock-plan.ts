@@ -12,6 +12,7 @@ import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/pla
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { JobHandlerKind } from "../../results/lock-schema.ts";
 import { formatSkippedTests, type LockTest } from "../../results/lock-tests.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { readCallOption } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockOptionValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
@@ -301,9 +302,9 @@ function williamsSquare(arms: number): number[][] {
 }
 
 /** Caveats about what a plan does not test, which the metrics would not reveal. */
-export function listPlanCaveats(plan: LockPlan): string[] {
+export function listPlanCaveats(plan: LockPlan): Warning[] {
+  if (findHotKeys(plan)) return [];
   const notes: string[] = [];
-  if (findHotKeys(plan)) return notes;
   if (plan.load.kind === "max") {
     notes.push(
       "--rate max measures only performance: workers acquire and release unique keys, without a queue, jobs, a baseline or faults.",
@@ -313,7 +314,7 @@ export function listPlanCaveats(plan: LockPlan): string[] {
   if (!anyFault && plan.load.kind === "open") {
     notes.push("Without faults, the run measures only performance and says nothing about safety.");
   }
-  return notes;
+  return notes.map((text) => warning("lock: performance only", text));
 }
 
 /** The faults of a plan as text. Each round has a line, unless all rounds have the same faults. */

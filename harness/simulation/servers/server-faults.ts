@@ -4,6 +4,7 @@ import { isBridged } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import { faultNamed, type ServerFaultName } from "../../faults/registry.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY } from "../redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 
@@ -174,6 +175,8 @@ export function notSimulated({ rounds, topology, load, arms }: LockPlan): string
 export const SPEED_OF_CODE = "Without --keys, the speed that --rate max measures";
 
 /** The warning that is added to the result of every lock run in virtual time. */
-export const SIMULATED =
+export const SIMULATED = warning(
+  "lock: simulated",
   "This run was simulated in virtual time: the lock's real code ran against a model of Redis and the network, so all figures come " +
-  "from that model.";
+    "from that model.",
+);

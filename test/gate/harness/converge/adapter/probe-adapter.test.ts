@@ -44,6 +44,14 @@ describe("probing which values a CRDT register supports", () => {
     expect(warnings[0]).toMatch(/^title does not support -0 \(shows 0 when it replaces a similar value\)\./);
   });
 
+  test("does not pass a replica that silently drops an ordinary value, such as the empty string", async () => {
+    const replica = (correct) => ({
+      apply: (operation) => (operation.value === "" ? undefined : correct.apply(operation)),
+    });
+    const { warnings, assumptions } = await search(register({ replica }), 1);
+    expect([warnings, assumptions]).toEqual([[], [expect.stringMatching(/^title does not support "" .*`values`/)]]);
+  });
+
   test("fails if a valid JSON value is stored locally but lost in a sync message", async () => {
     const replica = (correct) => ({
       export: () => (correct.value().title === "" ? { ...correct.export(), cell: undefined } : correct.export()),
@@ -59,19 +67,26 @@ describe("a CRDT register that ignores deletions", () => {
     apply: (operation) => (operation.kind === "set" ? correct.apply(operation) : undefined),
   });
 
-  test("gets a warning by default", async () => {
+  test("cannot pass by default", async () => {
     expect(await search(register({ replica }))).toMatchObject({
       failure: undefined,
-      warnings: [expect.stringContaining('does not support "delete" (it has no effect)')],
+      assumptions: [
+        'title does not support "delete" (it has no effect). If that is intended, add `deletable: false` to the field.',
+      ],
     });
+  });
+
+  test("rests on no assumption if its field is declared not to be deletable", async () => {
+    const { failure, assumptions } = await search(register({ replica, field: { deletable: false } }));
+    expect([failure, assumptions]).toEqual([undefined, []]);
   });
 
   test("fails if its field is declared deletable", async () => {
     expect((await search(register({ replica, field: { deletable: true } }))).failure).toBeDefined();
   });
 
-  test("gets no warning about deletion if it also ignores a second write, which is a different bug", async () => {
-    expect((await search(await loadAdapter("broken/hlc-without-counter"), 1)).warnings).toEqual([]);
+  test("gets no note about deletion if it also ignores a second write, which is a different bug", async () => {
+    expect((await search(await loadAdapter("broken/hlc-without-counter"), 1)).assumptions).toEqual([]);
   });
 });
 
