@@ -11,7 +11,7 @@
 // Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new failures, and a lock
 // that is slower than its references explain.
 import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
@@ -71,12 +71,7 @@ for (const [kind, folder] of [
   ["converge", converge],
 ]) {
   const kept = join(out, "baseline", kind, "result.json");
-  // In short form there is no artifact: held against itself, the step runs anyway.
-  const base = values.baseline
-    ? join(values.baseline, kind, "result.json")
-    : values.short
-      ? join(folder, "result.json")
-      : "";
+  const base = values.baseline ? join(values.baseline, kind, "result.json") : values.short ? stubBaseline(folder) : "";
   if (!existsSync(base))
     console.log(`\n== There is no ${kind} result of the base branch yet: this run's becomes the first.`);
   else
@@ -112,6 +107,14 @@ function step(title, name, args) {
     process.exit(status === 0 ? 70 : (status ?? 70));
   }
   return made;
+}
+
+/** The short form has no artifact of the base branch. A copy of the run under another id lets it try the step anyway. */
+function stubBaseline(folder) {
+  const result = resultOf(folder);
+  const file = join(out, `stub-${result.kind}.json`);
+  writeFileSync(file, JSON.stringify({ ...result, id: "stub" }));
+  return file;
 }
 
 /** Where a link leads, from here. */

@@ -27,10 +27,12 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   const width = Math.min(process.stdout.columns ?? 100, 120);
   let runFolder: string | undefined;
   let watch: SignalWatch | undefined;
+  let outFolder: unknown;
   const report = async (error: unknown): Promise<number> => {
     const { reportError } = await import("./report-error.ts");
     const { text, exitCode } = reportError(error, runFolder, watch?.interruptedBy());
     streams.stderr(`${text}\n`);
+    await noteFailedStart(exitCode, argv, outFolder);
     return exitCode;
   };
   // Errors that nobody caught are reported in the same way. The supervisor cleans up after the run.
@@ -49,6 +51,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
       return 0;
     }
     const input = await resolveCommand(command, argv.slice(1), { environment, cwd });
+    outFolder = input.options.values.out;
     for (const warning of input.warnings) streams.stderr(`${warning}\n`);
     if (input.printed !== undefined) {
       streams.stdout(input.printed);
@@ -89,6 +92,8 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
           runFolder = folder;
         },
       });
+      // A command in a sandbox reports its own errors.
+      await noteFailedStart(code, argv, outFolder);
       const interruptedBy = watch.interruptedBy();
       return interruptedBy === undefined || command.untilSignal ? code : signalExitCodes[interruptedBy];
     } catch (error) {
@@ -103,6 +108,19 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   } catch (error) {
     return await report(error);
   }
+}
+
+/** The commands whose runs can be compared, and the exit codes with which they leave no complete run. */
+const TEST_COMMANDS = ["app", "bench", "converge", "explore", "lock", "matrix"];
+const ERROR_EXIT_CODES = [64, 69, 70];
+
+/** @param out the value of `--out`. Undefined if the options could not be parsed */
+async function noteFailedStart(exitCode: number, argv: readonly string[], out: unknown): Promise<void> {
+  const [command = ""] = argv;
+  if (!ERROR_EXIT_CODES.includes(exitCode) || !TEST_COMMANDS.includes(command) || argv.includes("--dry-run")) return;
+  const { markFailedStart } = await import("../results/failed-start.ts");
+  const typed = argv.find((_, index) => argv[index - 1] === "--out");
+  markFailedStart(String(out ?? typed ?? process.env.HARNESS_OUT ?? "harness-results"), command);
 }
 
 /** Runs a command, in a sandbox if it loads the user's code. */

@@ -67,6 +67,8 @@ export interface LabelledStoredResult {
   result: RunResult;
   /** The name that the user gave. `latest` is replaced by the name of the run folder. */
   label: string;
+  /** The real path of the run's folder or file. */
+  path: string;
 }
 
 /**
@@ -80,7 +82,7 @@ export function findStoredResult(named: string, { cwd, out }: { cwd: string; out
   const result = isHtmlDocument(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
   if (result.kind === "compare")
     throw invalidOptionsError(`${named} is already a comparison. Pass the two original runs instead.`);
-  return { result, label: labelOf(named, path) };
+  return { result, label: labelOf(named, path), path: realpathSync(path) };
 }
 
 /**

@@ -11,6 +11,7 @@ import { coversFinding } from "../../harness/verdict/finding-key.ts";
 import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 import { listComparedLockMetrics } from "./cards.ts";
 import { compareCorrectness, indexLockSearchFailures, listFailuresNotRetested } from "./correctness.ts";
+import { listReducedEffort } from "./effort.ts";
 import { listNewDefects } from "./findings.ts";
 import {
   type BaseAndHeadMetric,
@@ -29,6 +30,7 @@ import {
   listPropertiesNotPassedInHead,
   listRoutesNoLongerTested,
   listSubjectsMissingInHead,
+  listSubjectsNotTested,
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
@@ -84,6 +86,9 @@ export function compareResults(
     ...found,
     ...listPropertiesNotPassedInHead(base, head, found, options),
     ...listRoutesNoLongerTested(base, head),
+    ...(options.paired || options.force
+      ? []
+      : [...listReducedEffort(base, head), ...listSubjectsNotTested(base, head)]),
     ...listBenchmarksMissingInHead(base, head),
     ...listMetricsMissingInHead(matches, base, head),
     ...(base.kind === "lock" && head.kind === "lock"

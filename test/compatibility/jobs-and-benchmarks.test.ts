@@ -11,6 +11,7 @@ import {
   unpackThoseWith,
   WORKER_TEST,
 } from "./package.ts";
+import { copyAsOtherRun } from "./use-project.ts";
 
 const projects = await Promise.all(
   [REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS, WORKER_TEST].map((folder) => unpackThoseWith(folder, () => true)),
@@ -64,7 +65,7 @@ test.each(withBenchmarks)(
     const { latency, fullLoad } = await expectToOpenWhole(cwd, LOCK_BENCHMARKS);
     expect(latency[0].acquire.count).toBeGreaterThan(0);
     expect(await resultOf(cwd, "check", LOCK_BENCHMARKS)).toMatchObject({ latency, fullLoad });
-    const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, LOCK_BENCHMARKS);
+    const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, copyAsOtherRun(cwd, LOCK_BENCHMARKS));
     expect(comparison).toMatchObject({ comparable: true, findings: [] });
     expect(JSON.stringify(comparison)).toContain("acquire.p50");
     if (latency[0].bestCase) expect(JSON.stringify(comparison)).toContain("bestCase.p50");
@@ -82,6 +83,9 @@ test.each(withWorkerTest)("the worker test of release $release opens whole, and 
   expect(worker.rows).not.toEqual([]);
   const letters = (text: string) => text.replace(/<[^>]*>|&#?\w+;|\W/g, "");
   expect(worker.rows.filter(({ situation }) => !letters(page).includes(letters(situation)))).toEqual([]);
-  expect(await resultOf(cwd, "compare", WORKER_TEST, WORKER_TEST)).toMatchObject({ comparable: true, findings: [] });
+  expect(await resultOf(cwd, "compare", WORKER_TEST, copyAsOtherRun(cwd, WORKER_TEST))).toMatchObject({
+    comparable: true,
+    findings: [],
+  });
   expect(await resultOf(cwd, "replay", WORKER_TEST, "--dry-run")).toMatchObject({ seed: 7 });
 });

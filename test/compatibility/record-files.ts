@@ -35,7 +35,8 @@ const runs: Readonly<Record<string, readonly string[]>> = {
   "converge-2": [...lostUpdates, "--schedules", "4", "--shard", "2/2"],
   merged: ["merge", "converge-1", "converge-2"],
   bench: ["bench", "clock", "--time", "10ms", "--rounds", "2"],
-  compare: ["compare", "converge-default", "converge-default"],
+  "converge-again": ["converge", "--schedules", "20", "--seed", "7", "--threads", "1"],
+  compare: ["compare", "converge-default", "converge-again"],
   explore: ["explore", "--lock", "broken-release-without-owner", "--time", "1s", "--seed", "7"],
   app: [...queue, ...during("redis-pause(at=200ms, for=200ms)"), "--", "node", "apps/pops.mjs"],
 };

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { readEmbeddedResults } from "../../harness/results/in-page.ts";
 import { PAGES, REPLICAS, releases, SIMULATED, unpackEach, WARM } from "./package.ts";
-import { useProject } from "./use-project.ts";
+import { copyAsOtherRun, useProject } from "./use-project.ts";
 
 /** Job counts without the confidence interval, which older releases computed too narrowly. */
 const counts = ({ arms }) => arms.map(({ name, jobs: { duplicateRate95: _, ...jobs } }) => ({ name, jobs }));
@@ -67,7 +67,7 @@ describe.each(await unpackEach(releases))("files stored by release $release", ({
   });
 
   test("harness compare accepts the stored lock result", async () => {
-    expect((await resultOf("compare", "lock", "lock")).kind).toBe("compare");
+    expect((await resultOf("compare", "lock", copyAsOtherRun(cwd, "lock"))).kind).toBe("compare");
   });
 
   test.runIf(["c265100a", "763a7a41"].includes(release)).each(PAGES)(
@@ -75,8 +75,9 @@ describe.each(await unpackEach(releases))("files stored by release $release", ({
     async (name) => {
       const page = `pages/${name}/report.html`;
       expect(readEmbeddedResults(text(page), page)).toMatchObject([json(`${name}/result.json`)]);
-      const { status, findings } = await resultOf("compare", name, name);
-      expect(await resultOf("compare", page, name)).toMatchObject({ comparable: true, status, findings });
+      const { status, findings } = await resultOf("compare", name, copyAsOtherRun(cwd, name));
+      const ofPage = await resultOf("compare", page, copyAsOtherRun(cwd, name));
+      expect(ofPage).toMatchObject({ comparable: true, status, findings });
     },
   );
 

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect } from "vitest";
 import { openCommand, thisPackage, variables } from "./package.ts";
@@ -23,4 +23,12 @@ export function useProject(cwd: string) {
   }
   const resultOf = async (...args: string[]) => JSON.parse((await harness(...args, "--json")).stdout);
   return { text, json, stored, harness, resultOf };
+}
+
+/** Copies a stored result under another id, because a run cannot be compared with itself. Returns the copy's path. */
+export function copyAsOtherRun(cwd: string, folder: string): string {
+  const result = JSON.parse(readFileSync(join(cwd, folder, "result.json"), "utf8"));
+  const path = join(cwd, `${folder.replaceAll("/", "-")}-copy.json`);
+  writeFileSync(path, JSON.stringify({ ...result, id: "copy" }));
+  return path;
 }

@@ -1,4 +1,3 @@
-import { join } from "node:path";
 import { expect, test } from "vitest";
 import { benchResultSchema } from "../../harness/results/bench-schema.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
@@ -35,9 +34,8 @@ test("harness bench measures locks, the proxy, a CRDT and the clock, and harness
   expect(through?.ratioTo?.name).toBe("proxy/direct");
   expect(environment.redis?.version).toMatch(/^\d/);
 
-  await startHarness(["bench", "clock", ...short, "--quiet"], folder);
-  const first = join("harness-results", "latest");
-  const compared = await startHarness(["compare", first, first, "--json", "--reporter", "html"], folder);
+  for (const out of ["base", "head"]) await startHarness(["bench", "clock", ...short, "--quiet", "--out", out], folder);
+  const compared = await startHarness(["compare", "base", "head", "--json", "--reporter", "html"], folder);
   expect(JSON.parse(compared.stdout)).toMatchObject({ kind: "compare" });
 });
 

@@ -17,7 +17,7 @@ function stored(results: Readonly<Record<string, Result>>): string {
   const cwd = folderForTest();
   for (const [name, result] of Object.entries(results)) {
     mkdirSync(join(cwd, "harness-results", name), { recursive: true });
-    writeFileSync(join(cwd, "harness-results", name, "result.json"), JSON.stringify(result));
+    writeFileSync(join(cwd, "harness-results", name, "result.json"), JSON.stringify({ ...result, id: name }));
   }
   return cwd;
 }
@@ -179,8 +179,8 @@ describe("harness compare on two stored results", () => {
     ["converge", convergeResult(), failedConvergeResult()],
     ["matrix", matrixResult(), { ...matrixResult(), cells: matrixResult().cells.map(broke) }],
   ] as const)("fails when the newer %s result has a new violation", async (_kind, base, head) => {
-    const cwd = stored({ base, head });
-    expect(await compare(cwd, "base", "base")).toMatchObject({ exitCode: 0 });
+    const cwd = stored({ base, again: base, head });
+    expect(await compare(cwd, "base", "again")).toMatchObject({ exitCode: 0 });
     const { exitCode, result } = await compare(cwd, "base", "head", "--force");
     expect(exitCode).toBe(1);
     expect(result?.verdict).toBe("broke");

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
@@ -188,11 +188,12 @@ describe("an aborted harness run", () => {
       if (disk === undefined) return;
       const converge = ["converge", "--crdt", "row-lww", "--schedules", "20", "--seed", "7"];
       expect((await startHarness(converge, cwd)).exitCode).toBe(1);
-      const stored = latestRun(cwd);
+      const base = realpathSync(latestRun(cwd));
+      await startHarness(converge, cwd);
       for (const args of [
         converge,
         ["matrix", "--lock", "set-nx", "--scenario", "slow-job"],
-        ["compare", stored, stored],
+        ["compare", base, latestRun(cwd)],
         ["bench", "clock"],
       ]) {
         const { exitCode, stderr } = await startHarness([...args, "--out", disk], cwd);

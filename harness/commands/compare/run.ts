@@ -26,8 +26,9 @@ import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { findStoredResult, type LabelledStoredResult } from "../stored-run.ts";
+import type { LabelledStoredResult } from "../stored-run.ts";
 import type { ProgressDisplay } from "../terminal.ts";
+import { findComparedRuns } from "./stored-sides.ts";
 
 /** The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`. */
 export interface CompareRequest extends ResolvedCommandOptions {
@@ -265,17 +266,13 @@ export async function compareStoredResults(
   request: CompareRequest,
   io: CommandIo,
 ): Promise<RecordedRun<CompareResult>> {
-  const place = { cwd: io.cwd, out: request.outFolder };
-  const [baseName = "", headName = "latest"] = request.sides;
-  const [base, head] = [findStoredResult(baseName, place), findStoredResult(headName, place)];
+  const [base, head] = findComparedRuns(request.sides, { cwd: io.cwd, out: request.outFolder }) as [
+    LabelledStoredResult,
+    LabelledStoredResult,
+  ];
   const refused = explainWhyNotComparable(
     listRunSettingDifferences(base.result, head.result, request.statistics.sameOption),
   );
-  if (base.result.kind !== head.result.kind)
-    throw new UsageError(
-      `A ${base.result.kind} result cannot be compared with a ${head.result.kind} result (${base.label}, ${head.label}).`,
-      { code: "NOT_COMPARABLE" },
-    );
   if (refused !== undefined && request.statistics.force !== true)
     throw new UsageError(refused, { code: "NOT_COMPARABLE" });
 
