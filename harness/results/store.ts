@@ -30,6 +30,8 @@ import { suggestRunFolder } from "./stored-document.ts";
 
 const DEFAULT_RESULTS_FOLDER = "harness-results";
 export const GITIGNORE_FILE = ".gitignore";
+/** The folder, beside the runs, with the output of the last program that could not be tested. */
+export const FAILED_START_FOLDER = "failed-start";
 export const PLAN_FILE = "plan.json";
 export const RESULT_FILE = "result.json";
 /** The name of the plan file that reproduces a lock defect. Defects are numbered from 1. */
@@ -176,7 +178,7 @@ export function writeAtomically(file: string, text: string): void {
 }
 
 interface LatestLink {
-  /** Points the `latest` symlink to this run. Later calls have no effect. */
+  /** Points the `latest` symlink to this run. Later calls only restore a missing link. */
   point(): void;
   /** Restores the `latest` symlink to the previous run, unless another run has since changed the link. */
   pointBack(): void;
@@ -201,7 +203,8 @@ function pointLatestTo(out: string, id: string): LatestLink {
   };
   return {
     point() {
-      if (pointed) return;
+      // The tested program may have removed the link.
+      if (pointed && targetOf(link) !== undefined) return;
       pointed = true;
       before = targetOf(link);
       const isUsersOwn = tryOr(() => lstatSync(link), undefined) !== undefined && !RUN_ID_PATTERN.test(before ?? "");

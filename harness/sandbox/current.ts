@@ -19,6 +19,8 @@ export interface SandboxSettings {
   writable: readonly string[];
   /** The real paths that must not be changed, even inside a writable folder. */
   protected: readonly string[];
+  /** The entries of the results folder that were there before this run. They are read-only. */
+  frozen: readonly string[];
   /** The folder of Holdfast's own code, whose calls the guard trusts. */
   distFolder: string;
 }

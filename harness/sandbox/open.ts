@@ -1,16 +1,18 @@
 // The one launcher of the user's code: it starts a process of Holdfast in a new sandbox. All that this process starts inherits it.
-import { chmodSync, copyFileSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
+import { accessSync, chmodSync, constants, copyFileSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 import { persistentCacheFolder, resolveDistFile } from "../core/folders.ts";
 import { type NodeChild, startNodeChild } from "../core/node-child.ts";
+import { withStorageErrors } from "../core/storage-error.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { tryOr } from "../core/try-or.ts";
 import { SANDBOX_FILES, type SandboxSettings } from "./current.ts";
 import { type ForwardedEndpoint, forwardPorts, listForwardedEndpoints, reach } from "./forwarded-ports.ts";
 import { resolveLinks } from "./guard/files.ts";
 import { addGuardOption } from "./guard/processes.ts";
-import { writeMountScript } from "./mounts.ts";
-import { findNamespaceLauncher } from "./namespaces.ts";
+import { isOnDisk, writeMountScript } from "./mounts.ts";
+import { findNamespaceLauncher, isMachineRoot, type NamespaceLauncher } from "./namespaces.ts";
 import { writeNetworkScript } from "./private-network.ts";
 
 /** What the code in a sandbox may reach. All paths are absolute. */
@@ -22,6 +24,8 @@ export interface SandboxPolicy {
   writable: readonly string[];
   /** The project's folders, whose changes are thrown away, like those of the home folder. */
   protected: readonly string[];
+  /** The entries of a writable folder that must stay as they are, by their real paths. */
+  frozen?: readonly string[];
   /** Whether the user may change the project while the sandbox runs. An overlay would keep showing the old files, so they are read-only instead. */
   followsProject?: boolean;
   /** Files that the run must be able to write. They are real only if there is no layer. */
@@ -39,6 +43,7 @@ export interface OpenSandbox extends NodeChild {
 
 /** The path of a Unix socket has at most 104 bytes, and PostgreSQL's is two temporary folders deep. */
 const LONGEST_TEMP_FOLDER = 40;
+const OTHER_TEMP_FOLDER = "another folder in the variable TMPDIR";
 
 /** Starts one of Holdfast's built files in a sandbox. The supervisor removes the sandbox's folder. */
 export async function openSandbox(entry: string, policy: SandboxPolicy, supervisor: Supervisor): Promise<OpenSandbox> {
@@ -48,7 +53,9 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
       ? `${policy.sharesNetworkFor} needs this machine's network. With --network host, namespaces can still protect your files.`
       : findNamespaceLauncher(isPrivate);
   const hasNamespaces = typeof launcher !== "string";
-  const folder = makeFolder(supervisor);
+  const temporary = chooseTempFolder();
+  const inTemporary = <Value>(write: () => Value) => withStorageErrors(temporary, write, OTHER_TEMP_FOLDER);
+  const folder = inTemporary(() => makeFolder(supervisor, temporary));
   const scratchFolders = policy.scratchFiles.map((file) => join(file, ".."));
   const resolveAll = (paths: readonly (string | undefined)[]) =>
     paths.flatMap((path) => (path ? resolveLinks(path) : []));
@@ -67,23 +74,29 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
     ]),
     protected: resolveAll([
       ...policy.protected,
-      ...(hasNamespaces ? [homedir(), tmpdir(), "/tmp", ...scratchFolders] : []),
+      ...(hasNamespaces ? [findHome(), tmpdir(), "/tmp", ...scratchFolders] : []),
     ]),
+    frozen: policy.frozen ?? [],
     distFolder: realpathSync(resolveDistFile("")),
   };
-  writeFileSync(join(folder, SANDBOX_FILES.settings), JSON.stringify(settings));
+  inTemporary(() => writeFileSync(join(folder, SANDBOX_FILES.settings), JSON.stringify(settings)));
   const forwarded = settings.network === "private" ? await keepReachable(listForwardedEndpoints(settings.allowed)) : [];
   const sockets = settings.allowed.filter((target) => target.startsWith("/"));
   const readOnly = policy.followsProject ? resolveAll(policy.protected) : [];
-  const writeSetup = () =>
+  const writeSetup = (chosen: NamespaceLauncher) =>
     [
-      writeMountScript(settings, sockets, readOnly),
+      writeMountScript(settings, {
+        store: makeLayerStore(supervisor, temporary),
+        sockets,
+        readOnly,
+        isMachineRoot: isMachineRoot(chosen),
+      }),
       ...(isPrivate ? [writeNetworkScript(settings, forwarded)] : []),
     ].join("\n");
   const started = startNodeChild(entry, {
     name: "The sandbox",
     supervisor,
-    launcher: hasNamespaces ? launcher(writeSetup()) : [],
+    launcher: hasNamespaces ? launcher(inTemporary(() => writeSetup(launcher))) : [],
     outputs: ["inherit"],
     env: {
       ...process.env,
@@ -98,11 +111,24 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
   return { ...started, settings, forwarded, closePorts: forwardPorts(started.child, forwarded) };
 }
 
-function makeFolder(supervisor: Supervisor): string {
-  const folder = makeSupervisedTempFolder(
-    supervisor,
-    realpathSync(tmpdir()).length > LONGEST_TEMP_FOLDER ? "/tmp" : tmpdir(),
-  );
+const chooseTempFolder = (): string => (resolveLinks(tmpdir()).length > LONGEST_TEMP_FOLDER ? "/tmp" : tmpdir());
+
+/** A container that runs under a bare user id has no home folder, and sets HOME to `/`. */
+const findHome = (): string | undefined => tryOr(() => (homedir() === "/" ? undefined : homedir()), undefined);
+
+/** Makes the folder for the overlays' layers, on a disk if possible. `/var/tmp` is on one even where `/tmp` is in memory. */
+function makeLayerStore(supervisor: Supervisor, temporary: string): string {
+  const isUsable = (folder: string) =>
+    isOnDisk(folder) && tryOr(() => accessSync(folder, constants.W_OK) === undefined, false);
+  const parent = ["/var/tmp", temporary, persistentCacheFolder() ?? temporary].find(isUsable);
+  const store = makeSupervisedTempFolder(supervisor, parent ?? temporary);
+  // The kernel and some programs leave folders that even their owner cannot empty.
+  supervisor.ownCommand(["chmod", "-R", "u+rwX", store]);
+  return store;
+}
+
+function makeFolder(supervisor: Supervisor, temporary: string): string {
+  const folder = makeSupervisedTempFolder(supervisor, temporary);
   // Under root, PostgreSQL and some programs switch to another user, who needs a temporary folder too, but may not list it.
   const isRoot = process.getuid?.() === 0;
   const share = (name: string, mode: number) => isRoot && chmodSync(join(folder, name), mode);

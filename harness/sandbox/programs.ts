@@ -41,7 +41,7 @@ export function runsOnlyNode(command: readonly string[], cwd: string): boolean {
   const path = [join(cwd, "node_modules/.bin"), process.env.PATH].join(delimiter);
   const [line = "", ...scripts] = includeNpmScripts([command.join(" ")], cwd);
   return [command.length > 1 ? command : ["sh", "-c", line], ...scripts.map((script) => ["sh", "-c", script])].every(
-    (words) => findUnguardedProgram(words, { cwd, path }, { writable: ["/"], protected: [] }) === undefined,
+    (words) => findUnguardedProgram(words, { cwd, path }, { writable: ["/"], protected: [], frozen: [] }) === undefined,
   );
 }
 

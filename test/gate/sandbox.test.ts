@@ -7,7 +7,7 @@ import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { SANDBOX_FILES } from "../../harness/sandbox/current.ts";
 import { writeMountScript } from "../../harness/sandbox/mounts.ts";
-import { findNamespaceLauncher } from "../../harness/sandbox/namespaces.ts";
+import { findNamespaceLauncher, isMachineRoot } from "../../harness/sandbox/namespaces.ts";
 import { findPython } from "../support/interpreters.ts";
 import { folderForTest } from "../support/run-harness.ts";
 import { forbidNamespaces, harness, hasNamespaces, SYSTEMS } from "../support/sandbox.ts";
@@ -89,9 +89,15 @@ describe.runIf(hasNamespaces)("with namespaces", () => {
   test("a folder that another program removes while the sandbox opens does not stop it", async () => {
     const [folder, removed, kept] = [folderForTest(), folderForTest(), folderForTest()];
     mkdirSync(join(folder, SANDBOX_FILES.layers));
-    const script = writeMountScript({ folder, writable: [folder], protected: [removed, kept] }, [], []);
+    const launcher = findNamespaceLauncher();
+    const store = folderForTest();
+    onTestFinished(() => execa("chmod", ["-R", "u+rwX", store]));
+    const script = writeMountScript(
+      { folder, writable: [folder], protected: [removed, kept], frozen: [] },
+      { store, sockets: [], readOnly: [], isMachineRoot: isMachineRoot(launcher) },
+    );
     rmSync(removed, { recursive: true });
-    const [file, ...args] = findNamespaceLauncher()(script);
+    const [file, ...args] = launcher(script);
     const { exitCode, stderr } = await execa(file, [...args, "touch", join(kept, "made")], { reject: false });
     expect([exitCode, stderr, readdirSync(kept)]).toEqual([0, "", []]);
   });

@@ -1,7 +1,7 @@
 import { existsSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
-import { hideFromGit, isHiddenFromGit, type RunFolder } from "../../results/store.ts";
+import { FAILED_START_FOLDER, hideFromGit, isHiddenFromGit, type RunFolder } from "../../results/store.ts";
 import { listChangedFiles } from "../../sandbox/mounts.ts";
 import type { AppPlan } from "../../service/plan.ts";
 
@@ -15,7 +15,7 @@ export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: 
 }
 
 function moveOutput(folder: string, subfolder: string): string | undefined {
-  const [from, usual] = [join(folder, subfolder, "output"), join(dirname(folder), "failed-start")];
+  const [from, usual] = [join(folder, subfolder, "output"), join(dirname(folder), FAILED_START_FOLDER)];
   if (!existsSync(from)) return undefined;
   // The user may have a folder of that name.
   const to = !existsSync(usual) || isHiddenFromGit(usual) ? usual : `${usual}-${basename(folder)}`;

@@ -41,7 +41,7 @@ export interface CommandCall {
 
 /** The options that concern the sandbox, in whichever command has them. */
 type KnownValues = OptionValues<typeof sandboxOptions> &
-  Partial<Record<"out" | "effectFile" | "emitTest" | "journal" | "runtime", string>> &
+  Partial<Record<"out" | "effectFile" | "emitTest" | "journal" | "runtime" | "resume", string>> &
   Partial<Record<"dryRun" | "write" | "inspect" | "break", boolean>> & {
     redis?: RedisNodeAddress | readonly RedisNodeAddress[];
     agents?: RedisNodeAddress;
@@ -160,7 +160,7 @@ export function planSandbox(call: CommandCall): SandboxedWork | undefined {
     requiredPorts: (values.dryRun ? [] : ports)
       .filter((port) => typeof port === "number")
       .filter((port) => name !== "app" || !ownPorts.includes(String(port))),
-    writable: [...allowWrite, ...(values.write ? [findRunFolder(positionals[0], { cwd, out: values.out! })] : [])],
+    writable: [...allowWrite, ...listReopenedRuns(call)],
     protected: listProjectFolders(cwd).filter((folder) => !allowWrite.some((path) => isWithin(folder, path))),
     followsProject: name === "agent",
     outFolder,
@@ -172,10 +172,22 @@ export function planSandbox(call: CommandCall): SandboxedWork | undefined {
   };
 }
 
+/** The earlier run that `check --write` or `matrix --resume` changes. */
+function listReopenedRuns({ options: { values, origins }, positionals, context }: CommandCall): string[] {
+  const { write, resume, out } = values as KnownValues;
+  if (write) return [findRunFolder(positionals[0], { cwd: context.cwd, out: out! })];
+  return resume === undefined ? [] : [findRunFolder(resume, { cwd: baseFolderOfOption(origins.resume, context) })];
+}
+
 /** The sandbox of a step that has no options. */
 export const planDefaultSandbox = (folder: string): SandboxedWork => ({
-  ...{ network: "private", allowed: [], requiredPorts: [], protected: listProjectFolders(folder) },
-  ...{ writable: [], scratchFiles: [], outputFiles: [] },
+  network: "private",
+  allowed: [],
+  requiredPorts: [],
+  protected: listProjectFolders(folder),
+  writable: [],
+  scratchFiles: [],
+  outputFiles: [],
 });
 
 /** A package may write to its workspace's root too. */

@@ -2,13 +2,15 @@
 
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, rmdirSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
+import { listFolder } from "../../core/env-files.ts";
 import { makeFolders } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { refuseUnwritableFolder } from "../../results/out-folder.ts";
-import { GITIGNORE_FILE, hideFromGit, isRunEntry } from "../../results/store.ts";
-import { resolveLinks } from "../../sandbox/guard/files.ts";
+import { FAILED_START_FOLDER, GITIGNORE_FILE, hideFromGit, isRunEntry } from "../../results/store.ts";
+import { isWithin, resolveLinks } from "../../sandbox/guard/files.ts";
+import { MAX_MOUNTS_PER_FOLDER } from "../../sandbox/layout.ts";
 import type { SandboxPolicy } from "../../sandbox/open.ts";
 
 export interface RealFiles {
@@ -19,14 +21,14 @@ export interface RealFiles {
   isDryRun?: boolean;
 }
 
-export interface PreparedFiles extends Pick<SandboxPolicy, "writable" | "protected"> {
+export interface PreparedFiles extends Pick<SandboxPolicy, "writable" | "protected" | "frozen"> {
   /** Removes what was made for the run, and has stayed empty. */
   release(): void;
 }
 
 /** @throws UsageError if the results cannot be written */
 export function prepareRealFiles(
-  wanted: RealFiles & Pick<SandboxPolicy, "protected">,
+  wanted: RealFiles & Pick<SandboxPolicy, "protected" | "writable">,
   supervisor: Supervisor,
 ): PreparedFiles {
   const { outFolder, journal, isDryRun } = wanted;
@@ -40,15 +42,23 @@ export function prepareRealFiles(
   makeFolders(claim);
   if (made.length > 0) hideFromGit(outFolder);
   const isJournalNew = journal !== undefined && tryOr(() => writeFileSync(journal, "", { flag: "wx" }) ?? true, false);
+  const realOut = resolveLinks(outFolder);
+  const writable = [outFolder, ...(journal === undefined ? [] : [journal])];
+  const named = [...writable, ...wanted.writable].map(resolveLinks);
+  const earlier = listFolder(realOut)
+    .filter((entry) => !entry.isSymbolicLink() && !entry.name.startsWith(".run-") && entry.name !== FAILED_START_FOLDER)
+    .map(({ name }) => join(realOut, name))
+    .filter((path) => !named.includes(path));
   // With `--out .`, the project's own files lie beside the results.
-  const others = wanted.protected.filter((folder) => resolveLinks(folder) !== resolveLinks(outFolder));
-  const beside =
-    others.length < wanted.protected.length
-      ? readdirSync(outFolder).filter((name) => !isRunEntry(name) && !name.startsWith(".run-"))
-      : [];
+  const others = wanted.protected.filter((folder) => resolveLinks(folder) !== realOut);
+  const isProject = others.length < wanted.protected.length;
+  const beside = isProject ? earlier.filter((path) => !isRunEntry(basename(path))) : [];
+  const isAllowed = (path: string) =>
+    !isRunEntry(basename(path)) && wanted.writable.some((folder) => isWithin(path, resolveLinks(folder)));
   return {
-    writable: [outFolder, ...(journal === undefined ? [] : [journal])],
-    protected: [...others, ...beside.map((name) => join(outFolder, name))],
+    writable,
+    protected: [...others, ...beside.slice(0, MAX_MOUNTS_PER_FOLDER)],
+    frozen: earlier.filter((path) => !isAllowed(path)),
     release() {
       rmSync(claim, { recursive: true, force: true });
       if (isJournalNew && statSync(journal, { throwIfNoEntry: false })?.size === 0) rmSync(journal);

@@ -49,6 +49,7 @@ export async function runInSandbox<Value>(
       ...work,
       writable: [...work.writable, ...files.writable],
       protected: files.protected,
+      frozen: files.frozen ?? [],
       scratchFiles: [...work.scratchFiles, ...work.outputFiles],
     };
     const sandbox = await openSandbox(entry, policy, supervisor);

@@ -35,11 +35,13 @@ export const resolveLinks = (path: string): string =>
   tryOr(() => realFs.realpathSync.native(path), undefined) ??
   (dirname(path) === path ? path : join(resolveLinks(dirname(path)), basename(path)));
 
+export type FileRules = Pick<SandboxSettings, "writable" | "protected" | "frozen">;
+
 /** Whether a real path may be changed. The innermost rule decides. */
-export function isWritable(path: string, settings: Pick<SandboxSettings, "writable" | "protected">): boolean {
+export function isWritable(path: string, settings: FileRules): boolean {
   const depth = (folders: readonly string[]) =>
     Math.max(-1, ...folders.filter((folder) => isWithin(path, folder)).map(({ length }) => length));
-  return holdsNoData(path) || depth(settings.writable) > depth(settings.protected);
+  return holdsNoData(path) || depth(settings.writable) > Math.max(depth(settings.protected), depth(settings.frozen));
 }
 
 const opensForWriting = (flags: unknown): boolean =>

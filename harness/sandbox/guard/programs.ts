@@ -4,9 +4,8 @@ import { constants } from "node:fs";
 import { basename, delimiter, resolve } from "node:path";
 import { parse } from "shell-quote";
 import { tryOr } from "../../core/try-or.ts";
-import type { SandboxSettings } from "../current.ts";
 import { SENDMAIL_SCRIPT } from "../sendmail.ts";
-import { isWritable, resolveLinks } from "./files.ts";
+import { type FileRules, isWritable, resolveLinks } from "./files.ts";
 import { realFs } from "./report.ts";
 
 export interface CommandPlace {
@@ -15,7 +14,6 @@ export interface CommandPlace {
   path: string | undefined;
   isShell?: boolean;
 }
-type FileRules = Pick<SandboxSettings, "writable" | "protected">;
 
 const NODE = /^node(js)?$/;
 /** The start of a Node script, or the shell script with which pnpm and Yarn start one. */

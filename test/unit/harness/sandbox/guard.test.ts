@@ -2,7 +2,11 @@ import { expect, test } from "vitest";
 import { isWritable } from "../../../../harness/sandbox/guard/files.ts";
 import { findUnguardedProgram } from "../../../../harness/sandbox/guard/programs.ts";
 
-const RULES = { writable: ["/nowhere/out"], protected: ["/nowhere", "/nowhere/out/src"] };
+const RULES = {
+  writable: ["/nowhere/out"],
+  protected: ["/nowhere", "/nowhere/out/src"],
+  frozen: ["/nowhere/out/earlier"],
+};
 const PLACE = { cwd: "/nowhere", path: process.env.PATH };
 
 test.each([
@@ -38,6 +42,7 @@ test.each([
   ["/nowhere/out/run/result.json", true],
   ["/nowhere/outbox/mail", false],
   ["/nowhere/out/src/index.js", false],
+  ["/nowhere/out/earlier/report.html", false],
   ["/elsewhere/file", false],
   ["/dev/null", true],
 ])("the innermost rule decides for %s", (path, expected) => {
