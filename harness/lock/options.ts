@@ -354,8 +354,7 @@ export const lockOptions = {
   }),
   allowSaturation: flag({
     group: servers,
-    summary:
-      "Also measure peak throughput on the --redis servers. This puts them under full load for about ten seconds",
+    summary: "Allow putting the --redis servers under full load: for the peak throughput, --rate max and --sweep rate",
   }),
   runtime: option({
     group: servers,
@@ -479,6 +478,12 @@ const rules: readonly Rule[] = [
     allowFaultsOnExternal && redis.length === 0 ? "--allow-faults-on-external requires --redis." : undefined,
   ({ allowSaturation, redis }) =>
     allowSaturation && redis.length === 0 ? "--allow-saturation requires --redis." : undefined,
+  ({ redis, allowSaturation, rate, sweep }) => {
+    const saturating = sweep?.of === "rate" ? "--sweep rate" : rate === "max" && (nameLoadSweep(sweep) ?? "--rate max");
+    return saturating && redis.length > 0 && !allowSaturation
+      ? `${saturating} would put your Redis under full load, and slow down its other clients. Add --allow-saturation, or remove --redis.`
+      : undefined;
+  },
   ({ commandTimeout, ttl }) =>
     commandTimeout !== undefined && commandTimeout >= ttl
       ? `--command-timeout ${formatDurationMs(commandTimeout)} is not shorter than the TTL of ${formatDurationMs(ttl)}: ` +
