@@ -81,6 +81,8 @@ export function registerEnvFileSecrets(cwd: string, commands: readonly string[] 
         ),
       );
   }
+  // These come last, so that a replay finds dotenv's value under the variable's own name.
+  for (const reading of files.flatMap(({ path }) => listOtherReadings(path))) registerEnvSecrets(reading);
 }
 
 /**
@@ -143,11 +145,28 @@ export function listFolder(folder: string) {
 /** No environment holds this much, and every value is searched for in everything that a run stores. */
 const MAX_ENV_FILE_BYTES = 10_000_000;
 
+/** Matches a line that sets a variable to an unquoted value with a `#`, a quote or a backslash. */
+const AMBIGUOUS_LINE = /^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*([^\s"'`].*[#"'\\].*?|#\S.*?)[ \t\r]*$/gm;
+
+/**
+ * The values that other readers would give a file's variables. dotenv ends `KEY=a#b` at the `#`. A shell keeps the whole word, without
+ * its quotes, and Docker keeps the whole line.
+ */
+function listOtherReadings(path: string): Record<string, string>[] {
+  return [...readEnvText(path).matchAll(AMBIGUOUS_LINE)].flatMap(([, name = "", line = ""]) => {
+    const uncommented = line.replace(/\s+#.*/, "");
+    const values = new Set([line, uncommented, uncommented.replace(/\\(.)|["']/g, "$1")]);
+    return [...values].map((value) => ({ [name]: value }));
+  });
+}
+
 /** @throws UsageError if the file is too large, because its secrets could not be redacted */
-export function readVariables(path: string): Record<string, string> {
+export const readVariables = (path: string): Record<string, string> => parse(readEnvText(path));
+
+function readEnvText(path: string): string {
   // Read only regular files: `.env` may be a Python virtual environment's folder, or a password manager's pipe.
-  if (!tryOr(() => statSync(path).isFile(), false)) return {};
+  if (!tryOr(() => statSync(path).isFile(), false)) return "";
   refuseLargeFile(path, MAX_ENV_FILE_BYTES);
   // Ignore an unreadable `.env` file, which the user's programs cannot load either.
-  return parse(tryOr(() => readModuleSource(path), ""));
+  return tryOr(() => readModuleSource(path), "");
 }
