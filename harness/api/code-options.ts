@@ -1,6 +1,7 @@
 import type { commonOptions } from "../commands/config/common-options.ts";
 import { type ConfigFileSection, readConfigFile } from "../commands/config/config-file.ts";
 import { optionSourceFromApiCall } from "../commands/config/from-code.ts";
+import { evaluateInSandbox } from "../commands/config/load-in-sandbox.ts";
 import type { CommandIo } from "../commands/io.ts";
 import type { CommandRequestContext } from "../commands/request.ts";
 import { createProgressDisplay, usesColour } from "../commands/terminal.ts";
@@ -62,11 +63,15 @@ export async function resolveCall<Table extends OptionTable>(
 ): Promise<{ options: ResolvedOptions<Table>; context: CommandRequestContext; io: CommandIo }> {
   const { cwd } = givenOptions(given, caller);
   const code = optionSourceFromApiCall(table, given, caller);
-  const file = given.config === undefined ? undefined : await readConfigFile({ named: given.config, cwd });
+  const io = codeIo(given, { cwd, argv });
+  const file =
+    given.config === undefined
+      ? undefined
+      : await readConfigFile({ named: given.config, cwd, evaluate: evaluateInSandbox([code], io) });
   const sources = file ? [code, file.given(argv[0])] : [code];
   const reports: OptionSource = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
   const context = { cwd, argv, file };
-  return { options: resolveOptions(table, [...sources, reports]), context, io: codeIo(given, context) };
+  return { options: resolveOptions(table, [...sources, reports]), context, io };
 }
 
 const width = 100;

@@ -6,6 +6,7 @@ import { nearestName } from "../core/config/nearest.ts";
 import {
   listOptionEnvVariableNames,
   type OptionOrigin,
+  type OptionSource,
   type OptionTable,
   optionSourceFromEnv,
   optionSourceFromFlags,
@@ -168,7 +169,7 @@ export async function resolveCommand(
   const outside = [optionSourceFromFlags(flags), optionSourceFromEnv(command.options, environment)];
   const { config } = command.options;
   const named = resolveOptions<OptionTable>(config ? { config } : {}, outside);
-  const file = config && (await configFile(named.values.config as string | undefined, cwd));
+  const file = config && (await configFile(named.values.config as string | undefined, outside, cwd));
   const options = resolveOptions(command.options, file ? [...outside, file.given(command.name)] : outside, named);
   const values = options.values as { quiet?: boolean; json?: boolean; color?: boolean; printConfig?: boolean };
   const warnings = await unknownVariables(command, environment);
@@ -225,10 +226,33 @@ async function unknownVariables(
 
 const PREFIX = "HARNESS_".length;
 
-async function configFile(named: string | undefined, cwd: string): Promise<ConfigFile | undefined> {
+async function configFile(
+  named: string | undefined,
+  sources: readonly OptionSource[],
+  cwd: string,
+): Promise<ConfigFile | undefined> {
   // Only commands with a configuration file load this, because it takes long to load.
   const { readConfigFile } = await import("../commands/config/config-file.ts");
-  return await readConfigFile({ named, cwd });
+  const { evaluateInSandbox } = await import("../commands/config/load-in-sandbox.ts");
+  return await readConfigFile({ named, cwd, evaluate: evaluateInSandbox(sources, makeEarlyIo(cwd)) });
+}
+
+/** The I/O before the options are known. A signal still ends this process, and the supervisor then cleans up. */
+function makeEarlyIo(cwd: string): CommandIo {
+  const write = (text: string) => void process.stderr.write(text);
+  const width = process.stderr.columns ?? 100;
+  return {
+    stdout: write,
+    stderr: write,
+    progress: createProgressDisplay({ write, inPlace: false, quiet: false, width, now: () => performance.now() }),
+    environment: process.env,
+    cwd,
+    argv: [],
+    colour: { stdout: false, stderr: false },
+    width,
+    signal: new AbortController().signal,
+    setRunFolder() {},
+  };
 }
 
 /** The text of --print-config: each value and where it comes from, as a table or as JSON. */

@@ -2,7 +2,11 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runLock } from "../../harness/api/library.ts";
-import { readConfigFile, warnOfMisnamedConfigFiles } from "../../harness/commands/config/config-file.ts";
+import {
+  evaluateConfigModule,
+  readConfigFile,
+  warnOfMisnamedConfigFiles,
+} from "../../harness/commands/config/config-file.ts";
 import { lockOptionTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
 import { isSimulationCounterexample, readCounterexample } from "../../harness/commands/simulation/counterexample.ts";
 import { parseWorkloadText } from "../../harness/commands/workloads.ts";
@@ -71,7 +75,10 @@ describe.each([
 
   test("a re-encoded configuration file yields the same values", async () => {
     const { folder } = saved("harness.config.yaml", save("lock:\n  workers: 6\n  rate: 1.200\n  ttl:\nconverge:\n"));
-    expect((await readConfigFile({ cwd: folder })).given("lock").texts).toEqual({ workers: ["6"], rate: ["1.200"] });
+    expect((await readConfigFile({ cwd: folder, evaluate: evaluateConfigModule })).given("lock").texts).toEqual({
+      workers: ["6"],
+      rate: ["1.200"],
+    });
   });
 });
 
@@ -86,7 +93,9 @@ test.each(["lock:\n\u00a0\u00a0workers: 6\n", "lock:\n  workers:\u00a06\n"])(
   "YAML with no-break spaces is refused, not misread: %j",
   async (text) => {
     const { folder } = saved("harness.config.yaml", text);
-    await expect(async () => (await readConfigFile({ cwd: folder })).given("lock")).rejects.toMatchObject({
+    await expect(async () =>
+      (await readConfigFile({ cwd: folder, evaluate: evaluateConfigModule })).given("lock"),
+    ).rejects.toMatchObject({
       exitCode: 64,
     });
   },
@@ -119,7 +128,7 @@ describe("JSON", () => {
       "harness.config.json",
       '{\n // why\n "lock": { "redis": "redis://h", /* n */ "workers": 6, },\n}',
     );
-    const { texts } = (await readConfigFile({ cwd: config.folder })).given("lock");
+    const { texts } = (await readConfigFile({ cwd: config.folder, evaluate: evaluateConfigModule })).given("lock");
     expect(texts).toEqual({ redis: ["redis://h"], workers: ["6"] });
     const { path } = saved("plan.json", '// why\n[\n { "name": "redis-pause", /* long */ "for": "2s", }, // end\n]');
     expect((await planOf({ faults: [path] })).rounds[0].faults).toMatchObject([{ name: "redis-pause", forMs: 2_000 }]);

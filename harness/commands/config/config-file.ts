@@ -74,9 +74,11 @@ const flagsOnly = new Set(["config", "printConfig"]);
 export async function readConfigFile({
   named,
   cwd,
+  evaluate,
 }: {
   named: string | undefined;
   cwd: string;
+  evaluate: ConfigEvaluator;
 }): Promise<ConfigFile | undefined> {
   const path = named === undefined ? findConfigFile(cwd) : resolve(cwd, named);
   if (path === undefined) return undefined;
@@ -87,7 +89,7 @@ export async function readConfigFile({
   }
   refuseLargeFile(path);
   const shown = relative(cwd, path).startsWith("..") ? path : relative(cwd, path);
-  const contents = validate(await load(path, shown), shown);
+  const contents = DATA_FILE.test(path) ? await loadAndValidate(path, shown, readData) : await evaluate(path, shown);
   return {
     path,
     given(section) {
@@ -111,6 +113,11 @@ export async function readConfigFile({
 }
 
 type Contents = Readonly<Record<string, unknown>>;
+export type EvaluatedConfig = Contents;
+/** Runs a configuration file that is code, and returns its valid contents. @param shown its path for messages */
+export type ConfigEvaluator = (path: string, shown: string) => Promise<EvaluatedConfig>;
+
+const DATA_FILE = /\.(json[c5]?|ya?ml)$/i;
 
 function findConfigFile(folder: string): string | undefined {
   const found = fileNames.map((name) => join(folder, name)).find((path) => existsSync(path));
@@ -124,17 +131,29 @@ function findConfigFile(folder: string): string | undefined {
 /** Whether package.json has a `harness` key. An unparsable file counts as having none, because npm reports that error. */
 const hasSection = (manifest: string): boolean => "harness" in Object(tryReadJsonFile(manifest));
 
-async function load(path: string, shown: string): Promise<unknown> {
+async function readData(path: string): Promise<unknown> {
+  if (/\.ya?ml$/i.test(path)) return (await import("./yaml-config.ts")).parseYamlConfig(readTextFile(path));
+  const value = parseJson(readTextFile(path));
+  return path.endsWith("package.json") ? Object(value).harness : value;
+}
+
+async function runModule(path: string): Promise<unknown> {
+  const reason = await whyNotLoadable(path);
+  if (reason !== undefined) throw new UsageError(reason, { code: "BAD_CONFIG" });
+  const module = await loadModule(path);
+  return "default" in module ? module.default : module;
+}
+
+/** Evaluates a configuration file in this process. */
+export const evaluateConfigModule: ConfigEvaluator = (path, shown) => loadAndValidate(path, shown, runModule);
+
+async function loadAndValidate(
+  path: string,
+  shown: string,
+  load: (path: string) => Promise<unknown>,
+): Promise<Contents> {
   try {
-    if (/\.json[c5]?$/i.test(path)) {
-      const value = parseJson(readTextFile(path));
-      return path.endsWith("package.json") ? Object(value).harness : value;
-    }
-    if (/\.ya?ml$/i.test(path)) return (await import("./yaml-config.ts")).parseYamlConfig(readTextFile(path));
-    const reason = await whyNotLoadable(path);
-    if (reason !== undefined) throw new UsageError(reason, { code: "BAD_CONFIG" });
-    const module = await loadModule(path);
-    return "default" in module ? module.default : module;
+    return validate(await load(path), shown);
   } catch (error) {
     if (error instanceof HarnessError) throw error;
     throw new UsageError(`${shown} does not load: ${explainModuleLoadError(error, path)}`, {

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { readConfigFile } from "../../../../../harness/commands/config/config-file.ts";
+import { evaluateConfigModule, readConfigFile } from "../../../../../harness/commands/config/config-file.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
 let folder: string;
@@ -13,7 +13,7 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 const write = (name: string, text: string) => writeFileSync(join(folder, name), text);
-const read = (cwd = folder, named?: string) => readConfigFile({ named, cwd });
+const read = (cwd = folder, named?: string) => readConfigFile({ named, cwd, evaluate: evaluateConfigModule });
 
 describe("finding the configuration file", () => {
   test.each([
