@@ -145,12 +145,14 @@ function freezeEntries(paths: readonly string[], store: string): { path: string;
 }
 
 /** The files below this folder that the sandbox's processes have written or deleted, apart from packages and caches. */
-export function listChangedFiles(folder: string): string[] {
+export function listChangedFiles(
+  folder: string,
+  isIgnored = (name: string) => /^(\.|node_modules$|__pycache__$)/.test(name),
+): string[] {
   const settings = currentSandbox();
   if (settings?.files !== "layered") return [];
   const layers = join(settings.folder, SANDBOX_FILES.layers);
   const real = resolveLinks(folder);
-  const isIgnored = (name: string) => /^(\.|node_modules$|__pycache__$)/.test(name);
   const walk = (upper: string, lower: string): string[] =>
     listFolder(upper)
       .filter(({ name }) => !isIgnored(name))

@@ -106,6 +106,8 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
       // npm would write its log to the home folder, and ask the registry for updates.
       npm_config_logs_dir: folder,
       npm_config_update_notifier: "false",
+      // pnpm would install packages before it runs a script.
+      pnpm_config_verify_deps_before_run: "false",
     },
   });
   return { ...started, settings, forwarded, closePorts: forwardPorts(started.child, forwarded) };

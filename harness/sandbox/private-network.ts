@@ -1,30 +1,15 @@
 // The shell script that prepares a network namespace. It has only a loopback device, so nothing in it can reach an address outside.
-import { accessSync, constants, existsSync, readFileSync, realpathSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { shellLiteral as quote } from "../core/config/option.ts";
-import { listFolder } from "../core/env-files.ts";
-import { tryOr } from "../core/try-or.ts";
 import type { SandboxSettings } from "./current.ts";
 import type { ForwardedEndpoint } from "./forwarded-ports.ts";
 import { SENDMAIL_SCRIPT, USUAL_SENDMAIL_PATHS } from "./sendmail.ts";
+import { listSockets } from "./sockets.ts";
 
 /** The loopback address of a private network's name server, and of the default stubs to which it resolves every name. */
 export const STUB_ADDRESS = "127.78.0.1";
-
-/** The sockets through which the C library looks up users. PostgreSQL does not start without its user's name. */
-const LOOKS_UP_USERS = /\/(sss\/pipes\/nss$|systemd\/userdb\/|nslcd\/)/;
-
-/** A network namespace does not isolate the Unix sockets that have a path. */
-function listSockets(): string[] {
-  const bound = readFileSync("/proc/net/unix", "utf8").match(/(?<= )\/.*$/gm) ?? [];
-  // That list omits the sockets of other namespaces, such as Docker's socket in a container.
-  const below = (folder: string) => listFolder(folder).map(({ name }) => join(folder, name));
-  const usual = below("/run").flatMap((path) => [path, ...below(path)]);
-  const isOpen = (path: string) => statSync(path).isSocket() && accessSync(path, constants.W_OK) === undefined;
-  const paths = [...bound, ...usual].flatMap((path) => tryOr(() => (isOpen(path) ? [realpathSync(path)] : []), []));
-  return [...new Set(paths)].filter((path) => !LOOKS_UP_USERS.test(path));
-}
 
 /** Run this after the mount script, whose mounts would hide these. */
 export function writeNetworkScript(
@@ -46,7 +31,7 @@ export function writeNetworkScript(
     ...replace("/etc/resolv.conf", ".resolv.conf", `nameserver ${STUB_ADDRESS}\n`),
     ...(hosts.length > 0 ? replace("/etc/hosts", ".hosts", `${hosts.join("")}127.0.0.1 localhost\n`) : []),
     ...USUAL_SENDMAIL_PATHS.flatMap((path) => replace(path, ".sendmail", SENDMAIL_SCRIPT, 0o755)),
-    ...listSockets()
+    ...listSockets(process.cwd())
       .filter((path) => !allowed.includes(path))
       // A server may have removed its socket in the meantime.
       .map((path) => `mount -n --bind /dev/null ${quote(path)} 2> /dev/null || [ ! -S ${quote(path)} ]`),

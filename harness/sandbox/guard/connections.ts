@@ -49,14 +49,24 @@ export function guardConnections(settings: SandboxSettings): void {
     if (isOwnCall(callers, settings)) return undefined;
     const server = findServerKind(target, callers);
     const record = () => recordRefusal({ action: "connect", target, server }, callers, settings);
-    if (network === "private")
+    // A network namespace cannot refuse a socket that has a path, and `sockets.ts` may not have found it.
+    const isOutsideSocket = target.startsWith("/") && realFs.existsSync(target) && !isBoundInNamespace(target);
+    if (network === "private" && !isOutsideSocket)
       socket.once(errorMonitor as never, ({ code = "" }: NodeJS.ErrnoException) => UNREACHABLE.test(code) && record());
-    else if (network === "guarded" || server)
+    else if (network !== "host" || server)
       return { refuse: () => Object.assign(new Error(record()), { code: "ECONNREFUSED", syscall: "connect" }) };
     return undefined;
   });
   registerListeners(folder);
   if (network === "guarded") dropDatagrams();
+}
+
+/** Whether a process of this network namespace has bound a socket, perhaps under a relative path. */
+function isBoundInNamespace(path: string): boolean {
+  const table = tryOr(() => realFs.readFileSync("/proc/net/unix", "utf8"), "");
+  return [...table.matchAll(/^\S+:(?: +\S+){6} (.+)$/gm)].some(([, bound = ""]) =>
+    bound.startsWith("/") ? resolveLinks(bound) === path : path.endsWith(`/${bound.replace(/^(\.\.?\/)+/, "")}`),
+  );
 }
 
 /** Notes each port and socket that a process binds. What the run can bind is not one of the user's servers. */

@@ -2,17 +2,35 @@
 import fs from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { loadBuiltinQuietly } from "../../core/quiet-builtin.ts";
 import { tryOr } from "../../core/try-or.ts";
 import type { SandboxSettings } from "../current.ts";
 import { listCallers, realFs, recordRefusal } from "./report.ts";
+import { guardSqlite } from "./sqlite.ts";
 
 /** The functions that change files, with the positions of the paths that they change. */
 const CHANGED_PATHS: Readonly<Record<string, readonly number[]>> = {
-  ...{ open: [0], writeFile: [0], appendFile: [0], truncate: [0], mkdir: [0] },
-  ...{ mkdtemp: [0], mkdtempDisposable: [0], mkstemp: [0] },
-  ...{ rm: [0], rmdir: [0], unlink: [0], rename: [0, 1], copyFile: [1], cp: [1], link: [0, 1], symlink: [1] },
-  ...{ chmod: [0], lchmod: [0], chown: [0], lchown: [0], utimes: [0], lutimes: [0] },
+  open: [0],
+  writeFile: [0],
+  appendFile: [0],
+  truncate: [0],
+  mkdir: [0],
+  mkdtemp: [0],
+  mkdtempDisposable: [0],
+  mkstemp: [0],
+  rm: [0],
+  rmdir: [0],
+  unlink: [0],
+  rename: [0, 1],
+  copyFile: [1],
+  cp: [1],
+  link: [0, 1],
+  symlink: [1],
+  chmod: [0],
+  lchmod: [0],
+  chown: [0],
+  lchown: [0],
+  utimes: [0],
+  lutimes: [0],
 };
 /** The functions that act on a symbolic link itself, and not on its target. */
 const KEEPS_LINK = /^(rm|rmdir|unlink|rename|symlink|l(chmod|chown|utimes))$/;
@@ -87,19 +105,5 @@ export function guardFiles(settings: SandboxSettings): void {
       throw error;
     });
   }
-
-  // `node:sqlite` writes files without `node:fs`.
-  const sqlite = loadBuiltinQuietly("sqlite") as typeof import("node:sqlite") | undefined;
-  if (!sqlite) return;
-  const findDatabaseRefusal = (path: unknown) =>
-    path === "" || path === ":memory:" ? undefined : findRefusal("writeFile", [path]);
-  const guarded = new Proxy(sqlite.DatabaseSync, {
-    construct(Database, args: [unknown, { readOnly?: boolean }?], subclass) {
-      const refusal = args[1]?.readOnly ? undefined : findDatabaseRefusal(args[0]);
-      if (refusal) throw refusal;
-      return Reflect.construct(Database, args, subclass);
-    },
-  });
-  for (const name of ["Database", "DatabaseSync"]) if (name in sqlite) Reflect.set(sqlite, name, guarded);
-  guard(sqlite, "backup", "copyFile", (error) => Promise.reject(error));
+  guardSqlite((path) => findRefusal("writeFile", [path]));
 }

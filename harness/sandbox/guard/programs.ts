@@ -6,6 +6,7 @@ import { parse } from "shell-quote";
 import { tryOr } from "../../core/try-or.ts";
 import { SENDMAIL_SCRIPT } from "../sendmail.ts";
 import { type FileRules, isWritable, resolveLinks } from "./files.ts";
+import { findNodeScripts, findPnpmScripts, type PackageScripts } from "./package-scripts.ts";
 import { realFs } from "./report.ts";
 
 export interface CommandPlace {
@@ -13,18 +14,26 @@ export interface CommandPlace {
   /** The command's PATH. */
   path: string | undefined;
   isShell?: boolean;
+  /** The lines of package.json that lead to this command, which may run itself. */
+  scripts?: readonly string[];
 }
 
 const NODE = /^node(js)?$/;
-/** The start of a Node script, or the shell script with which pnpm and Yarn start one. */
-const NODE_SCRIPT = /^#!.*\bnode(js)?\b|^#!\/bin\/sh\n(basedir=[\s\S]*exec node|exec "[^"]*\/node" )/;
+const NODE_SCRIPTS = [
+  /^#!.*\bnode(js)?\b/,
+  // The shell scripts with which pnpm before and since version 11, and Yarn, start a Node program.
+  /^#!\/bin\/sh\nbasedir=\$\(dirname "\$\(echo "\$0" \| sed .*\bexec node /s,
+  /^#!\/bin\/sh\n.*\bexec node .*\n# cmd-shim-target=/s,
+  /^#!\/bin\/sh\nexec "[^"]*\/node" /,
+];
+const PNPM = /^pn(pm)?(-native)?$/;
 const SHELL = /^(ba|da|z)?sh$/;
 const CHANGES_NOTHING =
   /^(cd|echo|printf|cat|cut|sleep|true|false|test|\[|:|exit|export|wait|grep|wc|head|tail|ls|pwd|ps|uname|getconf|which)( |$)|^git (rev-parse|describe)\b|^esbuild --service=/;
 /** The words that precede a program: variable assignments and wrappers. */
 const PREFIX = /^(\w+=.*|exec|env)$/s;
 const DROPS_GUARD = /^NODE_OPTIONS=(?!.*\$NODE_OPTIONS)/s;
-const SCRIPT_START_BYTES = 4_096;
+const SCRIPT_START_BYTES = 16_384;
 
 /** The first program of a command that could reach servers or files behind the guard's back. Undefined if there is none. */
 export function findUnguardedProgram(
@@ -38,14 +47,33 @@ export function findUnguardedProgram(
   const assignments = start < 0 || file === "export" ? words : words.slice(0, start);
   if (assignments.some((word) => DROPS_GUARD.test(word))) return "a command that replaces NODE_OPTIONS";
   const name = basename(file);
-  if (file === process.execPath || NODE.test(name) || CHANGES_NOTHING.test([name, ...args].join(" "))) return undefined;
+  if (file === process.execPath || NODE.test(name)) {
+    const scripts = findNodeScripts(args, place.cwd);
+    return scripts && findInScripts(scripts, place, rules);
+  }
+  if (CHANGES_NOTHING.test([name, ...args].join(" "))) return undefined;
   if (SHELL.test(name) && args[0] === "-c")
     return findInShellLine(args.at(args[1] === "--" ? 2 : 1) ?? "", place, rules);
   const found = locate(file, place);
   // A missing program fails with its usual error. In a shell or after `env`, the word may mean something else, such as `source`.
   if (found === undefined) return place.isShell || start > 0 ? name : undefined;
   const script = readStart(found);
-  return NODE_SCRIPT.test(script) || script === SENDMAIL_SCRIPT ? undefined : name;
+  if (NODE_SCRIPTS.some((pattern) => pattern.test(script)) || script === SENDMAIL_SCRIPT) return undefined;
+  if (!PNPM.test(name)) return name;
+  const scripts = findPnpmScripts(args, place.cwd);
+  return scripts ? findInScripts(scripts, place, rules) : [name, ...args].join(" ");
+}
+
+function findInScripts(
+  { lines, cwd, bins }: PackageScripts,
+  place: CommandPlace,
+  rules: FileRules,
+): string | undefined {
+  const { path = "", scripts = [] } = place;
+  return lines
+    .filter((line) => !scripts.includes(line))
+    .map((line) => findInShellLine(line, { cwd, path: bins + delimiter + path, scripts: [...scripts, line] }, rules))
+    .find((found) => found !== undefined);
 }
 
 function findInShellLine(line: string, place: CommandPlace, rules: FileRules): string | undefined {

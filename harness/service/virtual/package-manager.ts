@@ -66,7 +66,7 @@ export function readScripts(folder: string): Record<string, unknown> {
 }
 
 /** In place of a link, pnpm installs a shell script that passes its arguments to the file. */
-const SHIM_TARGET = /"\$basedir\/([^"]+)" +"\$@"/;
+const SHIM_TARGET = /"\$basedir(?:_\w+)?(?:\/|"\/')([^"']+)["'] +"\$@"/;
 
 /**
  * The options and the file that Node gets for a program of `node_modules/.bin`, or for one that is named by its path.

@@ -1,6 +1,9 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { isWritable } from "../../../../harness/sandbox/guard/files.ts";
 import { findUnguardedProgram } from "../../../../harness/sandbox/guard/programs.ts";
+import { folderForTest } from "../../../support/run-harness.ts";
 
 const RULES = {
   writable: ["/nowhere/out"],
@@ -47,4 +50,37 @@ test.each([
   ["/dev/null", true],
 ])("the innermost rule decides for %s", (path, expected) => {
   expect(isWritable(path, RULES)).toBe(expected);
+});
+
+test.each([
+  ["node --run start", undefined],
+  ["node --run=clean", "rm"],
+  ["node --run nested", "rm"],
+  ["node --run loop", undefined],
+  ["pnpm start", undefined],
+  ["pnpm run build", "rm"],
+  ["pnpm exec rm file", "rm"],
+  ["pnpm install", "pnpm install"],
+  ["pnpm --filter api start", "pnpm --filter api start"],
+  ["shim", undefined],
+  ["start.sh", "start.sh"],
+])("`%s` is judged by what it would start", (line, program) => {
+  const cwd = folderForTest();
+  const scripts = {
+    start: "node .",
+    clean: "rm -r dist",
+    nested: "node --run clean",
+    loop: "node --run loop",
+    prebuild: "rm -r dist",
+    build: "node build.js",
+    install: "node .",
+  };
+  const files = {
+    "package.json": JSON.stringify({ scripts }),
+    pnpm: "a native program",
+    shim: '#!/bin/sh\n# A comment.\nexec node  "$basedir_abs"/\'cli.js\' "$@"\n# cmd-shim-target=cli.js\n',
+    "start.sh": '#!/bin/sh\nbasedir=$(dirname "$0")\nrm -r uploads\nexec node "$basedir/server.js"\n',
+  };
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o755 });
+  expect(findUnguardedProgram(["sh", "-c", line], { cwd, path: `${cwd}:${PLACE.path}` }, RULES)).toBe(program);
 });
