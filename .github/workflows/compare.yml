@@ -21,10 +21,10 @@ jobs:
       BASE_BRANCH: ${{ github.base_ref || github.ref_name }}
       BASE_COMMIT: ${{ github.event.pull_request.base.sha || github.event.before }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           cache: npm
@@ -46,14 +46,14 @@ jobs:
         run: npm run ci:compare -- --base "$RUNNER_TEMP/base" --baseline baseline --out ci-results --allow-inconclusive
       - name: The report, one HTML file
         if: always()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: report
           path: ci-results/report.html
           if-no-files-found: ignore
       - name: The results that later changes are held against
         if: success()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: baseline
           path: ci-results/baseline

@@ -172,7 +172,7 @@ export function filesFor(application: string | undefined): readonly Template[] {
       # (node_modules/holdfast/docs/guides/queue-worker.md). Then remove the #.
       # - run: ${application}
       #   if: always()`;
-  const before = "\n      - uses: actions/upload-artifact@v6";
+  const before = "\n      - uses: actions/upload-artifact@v7";
   return templates.map((file) => ({ ...file, contents: file.contents.replace(before, () => step + before) }));
 }
 

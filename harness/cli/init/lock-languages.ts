@@ -17,7 +17,7 @@ interface Toolchain {
 
 const TOOLCHAINS: Readonly<Record<BridgedLanguage["name"], Toolchain>> = {
   python: {
-    setup: { uses: "actions/setup-python@v6", with: { "python-version": "3.x" } },
+    setup: { uses: "actions/setup-python@v7", with: { "python-version": "3.x" } },
     manifest: "requirements.txt",
     install: "python3 -m pip install -r requirements.txt",
     example: "python3 -m pip install redis",

@@ -4,13 +4,18 @@ import { stringify } from "yaml";
 import { joinWithAnd } from "../../../reports/format.ts";
 import type { Template } from "../../commands/templates/templates.ts";
 import { shellLiteral } from "../../core/config/option.ts";
+import { mapJsonStrings } from "../../core/secrets.ts";
 import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
 import { listVariables, type Subject } from "./subjects.ts";
 import { EVERYTHING_BUT_DOCS } from "./watched-files.ts";
 
-// --no-install: if holdfast is missing in package.json, npx must not fetch another package named "harness".
-const HARNESS = "npx --no-install harness";
+/**
+ * The steps are built with marks for Holdfast's command and for the start of an expression. No argument or path can contain a NUL, so
+ * `resolveMarks` can tell them from the user's text.
+ */
+const HARNESS = "\0harness";
+const EXPRESSION_START = "\0{{";
 /** The reporter `markdown` writes the job summary. */
 const REPORTS = "--reporter terminal,html,markdown,github";
 const EVEN_AFTER_FAILURE = "success() || failure()";
@@ -19,7 +24,7 @@ const ALLOW_NAMESPACES = {
   run: "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
 };
 
-const expression = (text: string): string => `\${{ ${text} }}`;
+const expression = (text: string): string => `${EXPRESSION_START} ${text} }}`;
 const script = (...lines: (string | undefined)[]): string => `${lines.filter(Boolean).join("\n")}\n`;
 const runHarness = (command: string, more: string, { program }: Subject): string =>
   `${HARNESS} ${command} ${more} ${program}`.trim();
@@ -62,7 +67,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   return {
     path: `.github/workflows/holdfast${folder === "." ? "" : `-${folder.replace(/[^\p{L}\d]+/gu, "-")}`}.yml`,
     does: `tests ${joinWithAnd(subjects.map(({ name }) => name))} for each pull request and each night${compared.length > 0 ? ", and compares base and head" : ""}`,
-    contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
+    contents: stringify(resolveMarks(workflow, project), { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
       ...subjects.flatMap((subject) => [...warnOfOutcome(subject), ...(subject.notes ?? [])]),
@@ -71,6 +76,15 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     ],
   };
 }
+
+/** GitHub evaluates `${{` even inside a script's quotes, so the user's own is written as an expression that gives this text. */
+const resolveMarks = (workflow: object, { harness }: Project): object =>
+  mapJsonStrings(workflow, (text) =>
+    text
+      .replaceAll("${{", () => `${expression("'$'")}{{`)
+      .replaceAll(EXPRESSION_START, () => "${{")
+      .replaceAll(HARNESS, () => harness),
+  );
 
 const OUTCOME_WARNINGS: Readonly<Partial<Record<Subject["status"], string>>> = {
   failed: "FAILED, so the gate will fail, too. Fix the defects, or accept them with harness accept",
@@ -99,13 +113,13 @@ function makeJob(artifact: string, events: readonly string[], steps: readonly ob
     "timeout-minutes": 60,
     steps: [
       // The commit of a pull request is a merge, and its first parent is the base.
-      { uses: "actions/checkout@v5", with: { "fetch-depth": 2 } },
-      { uses: "actions/setup-node@v5", with: { ...node, "package-manager-cache": false } },
+      { uses: "actions/checkout@v7", with: { "fetch-depth": 2 } },
+      { uses: "actions/setup-node@v7", with: { ...node, "package-manager-cache": false } },
       { run: install.command, ...(install.folder !== folder && { "working-directory": install.folder }) },
       ...(build ? [{ run: build }] : []),
       ...steps,
       {
-        uses: "actions/upload-artifact@v6",
+        uses: "actions/upload-artifact@v7",
         if: "always()",
         with: { name: artifact, path: posix.join(folder, "harness-results"), "if-no-files-found": "ignore" },
       },

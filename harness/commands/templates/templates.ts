@@ -148,8 +148,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           cache: npm
@@ -162,7 +162,7 @@ jobs:
       - run: npx --no-install harness lock --seed 7 --reporter terminal,html,markdown,github
       - run: npx --no-install harness converge --seed 7 --reporter terminal,html,markdown,github
         if: always()
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: harness-results

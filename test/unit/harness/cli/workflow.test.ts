@@ -24,7 +24,12 @@ test.each([
   [{ "package.json": [], ".node-version": 26 }, { node: { "node-version-file": ".node-version" } }],
   [{ ".node-version": 16.13 }, { node: { "node-version": process.versions.node.split(".")[0] } }],
   [{ ".nvmrc": 24.11 }, { node: { "node-version": process.versions.node.split(".")[0] } }],
-  [{ "package.json": { engines: { node: ">=16" } } }, { node: { "node-version-file": "package.json" } }],
+  [
+    { "package.json": { engines: { node: ">=16" } } },
+    { node: { "node-version": process.versions.node.split(".")[0] } },
+  ],
+  [{ ".nvmrc": "lts/krypton" }, { node: { "node-version": process.versions.node.split(".")[0] } }],
+  [{ "pnpm-lock.yaml": 1 }, { harness: "pnpm exec harness" }],
 ])(
   "the generated CI workflow takes its install, build and Node settings from a project with the files %j",
   (files, expected) => {
@@ -88,4 +93,20 @@ test.each([
   const { gate, compare } = parse(makeWorkflow(subjects, projectWith({ [manifest]: 1 })).contents).jobs;
   for (const job of [gate, compare]) expect(JSON.stringify(job)).toMatch(steps);
   expect(makeWorkflow(subjects, projectWith({})).notes).toEqual([expect.stringContaining("install redis")]);
+});
+
+test("an expression in the user's command stays text", () => {
+  const gate = `app --data 'Pay \${{ amount }}'`;
+  const { contents } = makeWorkflow([{ ...lock, gate }], projectWith({}));
+  const { run } = parse(contents).jobs.gate.steps.find(({ name }) => name?.startsWith("Test "));
+  const evaluated = run.replace(/\$\{\{ (.*?) \}\}/g, (_, inner) => /^'(.*)'$/.exec(inner)?.[1] ?? "");
+  expect(evaluated).toContain(gate);
+});
+
+test("with Yarn 4, the generated CI workflow starts Holdfast through Yarn", () => {
+  const folder = folderForTest();
+  writeFileSync(join(folder, "yarn.lock"), "__metadata:\n  version: 8\n");
+  const { contents } = makeWorkflow([lock], readProject(folder));
+  expect(contents).toMatch(/yarn@stable && yarn install --immutable.*yarn run --binaries-only harness lock/s);
+  expect(contents).not.toContain("npx");
 });
