@@ -16,6 +16,7 @@ import { cacheFolder } from "../core/folders.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { outside } from "../sandbox/current.ts";
 import { type FindSystem, type RedisInstallation, thisMachine } from "./find-system.ts";
+import { needsJemalloc, patchJemalloc } from "./jemalloc.ts";
 import { createApt, hasApt } from "./private-copy.ts";
 
 const LIBRARY = "libfaketime.so.1";
@@ -50,7 +51,7 @@ export async function faketimeEnvironment(
     );
   try {
     const preload = await preloadInRedis(redis, system);
-    return followClockFile(preload(await prepareFaketime({ ...options, system })), CLOCK_FILE);
+    return followClockFile(await preload(await prepareFaketime({ ...options, system })), CLOCK_FILE);
   } catch (error) {
     throw unavailable(messageOf(error));
   }
@@ -65,20 +66,43 @@ export function preloadInProgram(library: string, ownPreload = ""): string {
   return [library, ...others, "libc.so.6"].join(":");
 }
 
+/** The servers that have started under their preload. */
+const triedServers = new Set<string>();
+const TRIAL_TIMEOUT_MS = 60_000;
+
 /**
- * Resolves with a function that builds a Redis server's LD_PRELOAD from libfaketime's path. The list includes libc, whose allocator
- * then replaces jemalloc, because jemalloc and libfaketime deadlock at start-up.
- * @throws Error with the reason why this server cannot load libfaketime
+ * Resolves with a function that builds a Redis server's LD_PRELOAD from the path that `prepareFaketime` returned. jemalloc and
+ * libfaketime deadlock at start-up, so the list includes another allocator: libc's, or a patched jemalloc if the server needs that.
+ * @throws Error with the reason why this server cannot load libfaketime. So does the function
  */
 export async function preloadInRedis(
   redis: RedisInstallation,
   system: FindSystem = thisMachine(),
-): Promise<(library: string) => string> {
+): Promise<(library: string) => Promise<string>> {
   if (system.platform !== "linux" || redis.container)
     throw new Error("a server's clock can be moved only on Linux, and not in a container");
-  const libc = await libcOf(redis, system);
+  const { stdout: linked } = await system.run("ldd", [redis.server], { env: { ...system.env, ...redis.env } });
+  const libc = /^\s*libc\.so\.6 => (\S+)/m.exec(linked)?.[1];
   if (libc === undefined) throw new Error(`${redis.server} does not use glibc`);
-  return (library) => `${library}:${libc}`;
+  const jemalloc = /^\s*libjemalloc\.so\S* => (\/.+) \(/m.exec(linked)?.[1];
+  return async (library) => {
+    const keepsJemalloc = jemalloc !== undefined && needsJemalloc(readFileSync(redis.server));
+    const allocator = keepsJemalloc ? join(dirname(library), basename(jemalloc)) : libc;
+    // A running server may have mapped an earlier copy.
+    if (keepsJemalloc && !existsSync(allocator)) writeFileSync(allocator, patchJemalloc(readFileSync(jemalloc)));
+    const preload = `${library}:${allocator}`;
+    if (!triedServers.has(redis.server)) await tryServer(redis, preload, dirname(library), system);
+    triedServers.add(redis.server);
+    return preload;
+  };
+}
+
+/** Lets a server go through its start-up. It loads modules last, so a missing one ends it. @throws Error if it crashes or hangs before */
+async function tryServer(redis: RedisInstallation, preload: string, cwd: string, system: FindSystem): Promise<void> {
+  const env = { ...system.env, ...redis.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: preload, FAKETIME: "+60" };
+  const args = ["--port", "0", "--unixsocket", "trial.sock", "--save", "", "--loadmodule", "./no-module.so"];
+  const { exitCode } = await system.run(redis.server, args, { env, cwd, timeoutMs: TRIAL_TIMEOUT_MS });
+  if (exitCode !== 1) throw new Error(`${redis.server} ${redis.version} does not start under libfaketime`);
 }
 
 /** The environment of a server that reads its clock offset from `file` whenever it asks for the time. */
@@ -155,11 +179,6 @@ export function patchOldFaketime(library: Buffer, patches = [SLEEP_PATCH, SHARED
     if (at >= 0) patched.write(other, at);
   }
   return patched;
-}
-
-async function libcOf({ server, env }: RedisInstallation, system: FindSystem): Promise<string | undefined> {
-  const { stdout } = await system.run("ldd", [server], { env: { ...system.env, ...env } });
-  return /^\s*libc\.so\.6 => (\S+)/m.exec(stdout)?.[1];
 }
 
 /** Finds libfaketime where the usual distributions install it. */

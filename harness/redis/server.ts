@@ -330,7 +330,9 @@ function isSameProcess(info: string, { pid }: ServerProcess): boolean {
 }
 
 function failedToStart(name: string, folder: string, error: unknown): UnavailableError {
-  const log = tail(folder, 15);
+  // The end of a crash report is a memory dump, and asks for a bug report to Redis.
+  const crash = /^.* crashed by signal: \d+/m.exec(tail(folder, Number.POSITIVE_INFINITY))?.[0];
+  const log = crash ? `${crash}\nName another Redis with --redis-bin.` : tail(folder, 15);
   return new UnavailableError(
     `The Redis server ${name} did not come up: ${messageOf(error)}.${log ? ` The end of its log:\n${log}` : ""}`,
     { code: "REDIS_DID_NOT_START", cause: error },

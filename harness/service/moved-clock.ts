@@ -54,7 +54,8 @@ export class MovedClock {
 
   /** The environment in which a Redis server follows this clock. @throws Error with the reason if it cannot */
   async makeRedisEnvironment(redis: RedisInstallation): Promise<Record<string, string>> {
-    return followClockFile((await preloadInRedis(redis))(this.library), this.file);
+    const preload = await preloadInRedis(redis);
+    return followClockFile(await preload(this.library), this.file);
   }
 
   /** The environment of a program that starts now. @param behindS by how much its clock is wrong */

@@ -28,15 +28,20 @@ function cacheWith(library?: string): string {
   return cache;
 }
 
-test("libfaketime is used only if a program can sleep under it, and precedes libc in LD_PRELOAD", async () => {
+test("libfaketime is used only if a program can sleep and Redis can start under it, and precedes libc in LD_PRELOAD", async () => {
   const library = "faketime/x64/root/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
   const cache = cacheWith(library);
   const supervisor = { ownFolder: (folder) => onTestFinished(() => rmSync(folder, { recursive: true })) };
-  const prepare = (exitCode) => {
-    const { system } = fakeSystem({ "/usr/bin/ldd": () => ldd, "/bin/sh": () => ({ exitCode }) });
+  const prepare = (exitCode, serverExitCode = 1) => {
+    const { system } = fakeSystem({
+      "/usr/bin/ldd": () => ldd,
+      "/bin/sh": () => ({ exitCode }),
+      [redis.server]: () => ({ exitCode: serverExitCode }),
+    });
     return faketimeEnvironment(redis, { system, cache, supervisor });
   };
   await expect(prepare(1)).rejects.toThrow("sleep() does not work");
+  await expect(prepare(0, 139)).rejects.toThrow("does not start under libfaketime");
   const { LD_PRELOAD } = await prepare(0);
   expect(LD_PRELOAD).toMatch(/libfaketime\.so\.1:\/lib\/x86_64-linux-gnu\/libc\.so\.6$/);
 });
