@@ -106,7 +106,8 @@ export interface RedisDeclaration {
  * What makes the tables: a function, SQL files or folders of them, or a command such as `npx prisma migrate deploy`. True: an empty database.
  * It runs once, and what it leaves is the start of each schedule.
  */
-export type PostgresOption = true | (() => unknown) | string | URL | readonly (string | URL)[] | { command: string };
+export type PostgresOption =
+  true | (() => unknown) | string | URL | readonly (string | URL | { command: string })[] | { command: string };
 
 export interface SimulationOptions {
   /** Gives the simulation a private PostgreSQL, at `DATABASE_URL` and at any other address. */

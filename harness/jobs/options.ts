@@ -3,6 +3,7 @@ import {
   flag,
   integerParser,
   listOption,
+  type Option,
   oneOf,
   option,
   rateParser,
@@ -10,6 +11,7 @@ import {
   seedParser,
   stringParser,
 } from "../core/config/option.ts";
+import { STEP_SEPARATOR } from "../postgres/setup.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { sandboxOptions } from "../sandbox/options.ts";
@@ -25,6 +27,12 @@ const REDIS_HELP_GROUP = "Redis";
 
 export const ASSUME_VALUES =
   "idempotency-keys=HOST, shared-key=CALL, harmless=CALL, fallback=CALL, throws-after-retries or no-effects; or job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, which no- negates";
+
+/** An option whose values are steps, which it joins into one line. */
+function stepsOption(definition: Parameters<typeof listOption<string>>[0]): Option<string | undefined> {
+  const list = listOption({ ...definition, split: false });
+  return { ...list, read: (texts) => list.read(texts).join(STEP_SEPARATOR) || undefined };
+}
 
 export const appOptions = {
   workers: option({
@@ -60,12 +68,12 @@ export const appOptions = {
     examples: [".env.example"],
     summary: "Take unset variables from this file, also for --postgres. Empty addresses and secrets get test values",
   }),
-  postgres: option({
+  postgres: stepsOption({
     group: PROGRAM_HELP_GROUP,
     type: stringParser("SETUP"),
     examples: ["empty", "schema.sql", "npx prisma migrate deploy"],
     summary:
-      "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. PostgreSQL addresses in the environment and in .env files are redirected to it",
+      "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. Repeat it for several steps. PostgreSQL addresses in the environment and in .env files are redirected to it",
   }),
   network: sandboxOptions.network,
   allowPort: sandboxOptions.allowPort,

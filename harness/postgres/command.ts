@@ -32,6 +32,8 @@ export interface CommandOptions {
   cwd?: string | undefined;
   /** The variables that the setup command inherits. Default: those of this process. */
   environment?: NodeJS.ProcessEnv | undefined;
+  /** The variables of `--env`, which may have placeholders. */
+  given?: Readonly<Record<string, string>> | undefined;
   /** The folder with the server's Unix socket. */
   folder: string;
   supervisor: Supervisor;
@@ -41,6 +43,17 @@ export interface CommandOptions {
   rewrite(sql: string): string;
 }
 
+/** Leaves out the variables that name a worker's address, because the setup runs before any worker. */
+function fillPlaceholders(given: Readonly<Record<string, string>>, places: object): Record<string, string> {
+  const fill = (value: string) =>
+    value.replace(/\{(url|host|port|pgport)\}/g, (_, place) => Reflect.get(places, place));
+  return Object.fromEntries(
+    Object.entries(given)
+      .filter(([, value]) => !/\{(sentinels|nodes|worker|effects|http|baseUrl)\}/.test(value))
+      .map(([name, value]) => [name, fill(value)]),
+  );
+}
+
 const KEPT_CHARACTERS = 2_000;
 
 /**
@@ -48,9 +61,9 @@ const KEPT_CHARACTERS = 2_000;
  * of the private server.
  */
 export async function runSetupCommand(command: string, options: CommandOptions): Promise<void> {
-  const { file, folder, supervisor, rewrite, environment = process.env } = options;
+  const { file, folder, supervisor, rewrite, environment = process.env, given = {} } = options;
   const cwd = options.cwd ?? findProject(file);
-  const project = { cwd, environment, commands: [command] };
+  const project = { cwd, environment, commands: [command], given };
   const addresses = findUserServerAddresses(project);
   assertAddressesRedirectable(addresses, project);
   registerEnvFileSecrets(cwd, [command]);
@@ -67,8 +80,10 @@ export async function runSetupCommand(command: string, options: CommandOptions):
     const env = {
       ...gateway.environment,
       ...redirectAddressesToTestServers(addresses, { postgres: gateway.address, redis: redis.address }),
+      ...fillPlaceholders(given, { ...redis.address, pgport: gateway.address.port }),
+      // The program's own role may not exist before the setup has run.
       ...gateway.variables,
-      PATH: [join(findProject(file), "node_modules", ".bin"), process.env.PATH].join(delimiter),
+      PATH: [join(findProject(file), "node_modules", ".bin"), given.PATH ?? process.env.PATH].join(delimiter),
     };
     signal.throwIfAborted();
     const child = spawnUserProgram(supervisor, "sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });

@@ -29,14 +29,15 @@ export async function startAndSetUp(
     cwd,
     serverEnv,
     environment,
-  }: Pick<SetupPlace, "signal" | "cwd" | "environment"> & Pick<ServerOptions, "serverEnv"> = {},
+    given,
+  }: Pick<SetupPlace, "signal" | "cwd" | "environment" | "given"> & Pick<ServerOptions, "serverEnv"> = {},
 ): Promise<PostgresServer> {
   const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
   const server = await startPostgres({ programs, supervisor, serverEnv });
   // Stopping the server also aborts a setup that is running SQL files.
   signal?.addEventListener("abort", server.end);
   try {
-    await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal, environment });
+    await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal, environment, given });
   } catch (error) {
     server.end();
     throw error;

@@ -15,6 +15,8 @@ export const CANNOT_ISOLATE = "CANNOT_ISOLATE";
 export const adviseOnNamespaces = (whyGuarded: string): string =>
   `This run has no Linux namespaces, so Holdfast can isolate only Node. ${whyGuarded} Allow namespaces, or add --no-sandbox to let your code reach your real servers and files.`;
 
+const INSTEAD_OF_PSQL = "--postgres runs SQL files itself: repeat it for each file or command. ";
+
 interface ProgramPlace {
   cwd?: string | URL | undefined;
   env?: Readonly<Record<string, string | undefined>> | undefined;
@@ -31,9 +33,12 @@ export function requireIsolation(
   const words = shell ? ["sh", "-c", command.join(" ")] : command;
   const program = findUnguardedProgram(words, { cwd: String(cwd), path: env.PATH }, sandbox);
   if (program !== undefined)
-    throw new UnavailableError(`Holdfast did not start ${program}. ${adviseOnNamespaces(sandbox.whyGuarded)}`, {
-      code: CANNOT_ISOLATE,
-    });
+    throw new UnavailableError(
+      `Holdfast did not start ${program}. ${program === "psql" ? INSTEAD_OF_PSQL : ""}${adviseOnNamespaces(sandbox.whyGuarded)}`,
+      {
+        code: CANNOT_ISOLATE,
+      },
+    );
 }
 
 /** Whether a command, with the npm scripts that it may run, starts nothing but Node. A single word is a line for the shell. */

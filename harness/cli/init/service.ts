@@ -21,8 +21,9 @@ export function makeSimulationFile({ options, command }: StoredAppArguments, cwd
     { kind: "flag", nameOf: flagName, texts: { onlyFaults, skipFaults } },
   ]);
   const setup = typeof postgres === "string" ? readPostgresSetup(postgres, cwd) : undefined;
+  const relocate = (step: unknown) => (typeof step === "string" ? `./${wayTo(step)}` : step);
   const definition = {
-    postgres: typeof setup === "string" ? `./${wayTo(setup)}` : setup,
+    postgres: Array.isArray(setup) ? setup.map(relocate) : relocate(setup),
     faults: options.faults?.join() === "none" ? "none" : chooseFaults(values.onlyFaults, values.skipFaults),
   };
   const format = (fields: object, indent: string) =>

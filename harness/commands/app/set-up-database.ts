@@ -9,9 +9,11 @@ import { readPostgresSetup } from "./postgres.ts";
 /**
  * Starts the run's private PostgreSQL and runs the setup command in the working directory.
  * @param written the value of `--postgres`
+ * @param given the variables of `--env`
  */
 export async function setUpDatabase(
   written: string,
+  given: Readonly<Record<string, string>>,
   supervisor: Supervisor,
   io: CommandIo,
   serverEnv: Record<string, string> = {},
@@ -19,5 +21,5 @@ export async function setUpDatabase(
   const { cwd, signal, environment } = io;
   const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
   const file = join(cwd, "package.json");
-  return await startAndSetUp(setup, file, supervisor, { signal, cwd, serverEnv, environment });
+  return await startAndSetUp(setup, file, supervisor, { signal, cwd, serverEnv, environment, given });
 }

@@ -117,7 +117,8 @@ export async function openAppTestEnvironment(
     const clock = wanted.movesClock
       ? await openMovedClock(plan, owner, (line) => shown.progress.note(line))
       : undefined;
-    const database = postgres === undefined ? undefined : await startDatabase(postgres, hooks, owner, shown, clock);
+    const database =
+      postgres === undefined ? undefined : await startDatabase(postgres, plan.env, hooks, owner, shown, clock);
     const redirected = redirectAddressesToTestServers(addresses, { postgres: database?.address, redis });
     // With several Redis servers, the run sets REDIS_URLS itself, to list them all.
     if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
@@ -187,13 +188,14 @@ function listProtectedAddresses(wanted: AppTestEnvironmentOptions, project: Proj
 
 async function startDatabase(
   written: string,
+  given: AppPlan["env"],
   hooks: Pick<GatewayOptions, "fail" | "scheme">,
   supervisor: Supervisor,
   io: CommandIo,
   clock: MovedClock | undefined,
 ) {
   const { environment, progress } = io;
-  const server = await setUpDatabase(written, supervisor, io, clock?.serverEnvironment);
+  const server = await setUpDatabase(written, given, supervisor, io, clock?.serverEnvironment);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   registerSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(BYPASSES_ROW_SECURITY_WARNING);

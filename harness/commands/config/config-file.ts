@@ -270,11 +270,13 @@ type WrittenFault = string | Readonly<Record<string, unknown>>;
 export type ConfigFileSection<Table extends OptionTable> = {
   readonly [Key in Exclude<keyof Table, "config" | "printConfig">]?: Key extends "faults"
     ? WrittenFault | readonly WrittenFault[]
-    : Table[Key] extends Option<infer Value>
-      ? Value extends readonly (infer One)[]
-        ? Written<One> | readonly Written<One>[]
-        : Written<Exclude<Value, undefined>>
-      : never;
+    : Key extends "postgres"
+      ? string | readonly string[]
+      : Table[Key] extends Option<infer Value>
+        ? Value extends readonly (infer One)[]
+          ? Written<One> | readonly Written<One>[]
+          : Written<Exclude<Value, undefined>>
+        : never;
 };
 
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */

@@ -79,7 +79,9 @@ async function prepare(
     const { setup, startMs } = await child.call("setUpPostgres", simulation, folder);
     if (setup) {
       const rewrite = await stopClockForSetup(folder, startMs, simulation.file);
-      await runSetup(setup, { file: simulation.file, folder, supervisor, signal, rewrite });
+      const pairs = [simulation.app?.env ?? []].flat().map((pair) => String(pair).split(/=(.*)/s, 2));
+      const given = Object.fromEntries(pairs);
+      await runSetup(setup, { file: simulation.file, folder, supervisor, signal, rewrite, given });
     }
     const cluster = await Cluster.open(folder);
     await cluster.keep(simulation.app?.scenario !== undefined).finally(() => cluster.close());

@@ -62,10 +62,11 @@ export function extractServiceOptions(
   command: readonly string[],
 ): AppInVirtualTime {
   const app: Record<string, unknown> = command.length > 0 ? { command } : {};
-  for (const key of [...SERVICE_OPTIONS, "postgres"] as const) {
+  for (const key of SERVICE_OPTIONS) {
     const { repeatable, boolean } = appOptions[key];
     const [first] = texts[key] ?? [];
     if (first !== undefined) app[key] = boolean ? first !== "false" : repeatable ? texts[key] : first;
   }
-  return app;
+  const postgres = appOptions.postgres.read(texts.postgres);
+  return postgres === undefined ? app : { ...app, postgres };
 }
