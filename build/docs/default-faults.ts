@@ -93,6 +93,10 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     effect: "in the worker test, a different job runs after the first, and at each step of it and of its producer",
     source: "a busy queue",
   },
+  "claim-race": {
+    effect: "two workers claim one row at the same time",
+    source: "aligned polls",
+  },
 };
 
 export function defaultFaultsSection(): string {

@@ -82,3 +82,4 @@ export const SERIALIZABLE = "serializable";
 export const ATOMIC = "atomic";
 /** A job that is delivered twice ends as one that is delivered once. */
 export const IDEMPOTENT = "idempotent";
+export const CLAIMED_ONCE = "claimed once";

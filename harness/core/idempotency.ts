@@ -1,4 +1,7 @@
-/** Idempotency key headers: the IETF draft's (also Stripe's), then those of PayPal, Mercado Pago, Checkout.com, Chargebee and Azure. */
+/**
+ * Idempotency key headers: the IETF draft's (also Stripe's), then those of PayPal, Mercado Pago, Checkout.com, Chargebee, Azure,
+ * Standard Webhooks and Svix.
+ */
 const HEADERS = [
   "idempotency-key",
   "paypal-request-id",
@@ -6,6 +9,8 @@ const HEADERS = [
   "cko-idempotency-key",
   "chargebee-idempotency-key",
   "repeatability-request-id",
+  "webhook-id",
+  "svix-id",
 ];
 
 /** Returns a request's idempotency key, if it has one. @param headers with lowercase names */

@@ -26,7 +26,7 @@ const FAULTS_HELP_GROUP = "Faults";
 const REDIS_HELP_GROUP = "Redis";
 
 export const ASSUME_VALUES =
-  "idempotency-keys=HOST, shared-key=CALL, harmless=CALL, fallback=CALL, throws-after-retries or no-effects; or job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, which no- negates";
+  "idempotency-keys=HOST, shared-key=CALL, harmless=CALL, fallback=CALL, read=CALL, effect=CALL, untested=ROUTE, throws-after-retries or no-effects; or job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials, which no- negates";
 
 /** An option whose values are steps, which it joins into one line. */
 function stepsOption(definition: Parameters<typeof listOption<string>>[0]): Option<string | undefined> {

@@ -37,7 +37,7 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
   if (topology !== "single" || redis) return "it needs a single Redis server that Holdfast starts itself";
   if (getSituation(fault).needsStubs && !hasStubs && scenario === undefined)
     return "it needs stubs, so leave out --network host";
-  if (fault !== REDELIVER_FAULT && assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION))
+  if (fault !== REDELIVER_FAULT && fault !== "claim-race" && assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION))
     return `--assume ${SKIP_PER_STEP_KILLS_ASSUMPTION}`;
   // A producer without {id} may add its jobs only once, and the timed trials need them to observe the effect.
   if (hasStubs || !hasEffectOption(values) || start === undefined || start.includes("{id}")) return undefined;
@@ -51,6 +51,10 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
 function planSituation(values: Options, fault: DefaultFaultName): PlannedSituation | [] {
   const [isStepped, isTimed] = [canRun(fault, "stepped"), canRun(fault, "timed")];
   const isNamed = values.onlyFaults.includes(fault);
+  if (fault === "claim-race" && (values.postgres === undefined || values.start === undefined || values.workers === 1)) {
+    if (!isNamed) return [];
+    throw invalidOptionsError(`--only-faults ${fault} needs --postgres, jobs from --start, and two workers.`);
+  }
   const obstacle = isStepped && explainUnstepped(values, fault);
   if (obstacle && isNamed && !isTimed)
     throw invalidOptionsError(`--only-faults ${fault}: ${obstacle}. Change these options, or choose another fault.`);

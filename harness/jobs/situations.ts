@@ -63,6 +63,7 @@ const SITUATIONS = {
   "provider-reply-lost": { when: "the provider's reply is lost", runners: ["stepped"], needsStubs: true },
   "second-job": { when: "a different job runs", runners: ["stepped"], needsStubs: true },
   "provider-slow": { when: "the provider answers late or never", runners: ["stepped"], needsStubs: true },
+  "claim-race": { when: "two workers claim it at the same time", runners: ["stepped"] },
 } satisfies Record<string, Situation>;
 
 export type DefaultFaultName = keyof typeof SITUATIONS;

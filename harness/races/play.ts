@@ -33,6 +33,14 @@ export async function playTrial(
   );
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
   if (isRedelivered(trial) || mode === "overtaken") return await runJobDeliveryTest(player, trial, contenders[0]!);
+  if (mode === "claimed-together") {
+    let wasClaimContested = false;
+    await testbed.withFaults(async () => {
+      wasClaimContested = await testbed.raceForClaim!(contenders[0]!.job!);
+    });
+    await stubs.callBackAfter(() => testbed.waitBeforeReading(backgroundMs));
+    return { ...(await player.readOutcome([await contenders[0]!.start()])), wasClaimContested };
+  }
   if (overlapsJobs(trial)) {
     const { answers, overlap } = await testbed.overlapJobs!(contenders[0]!, contenders[1]!, mode);
     await stubs.callBackAfter(() => testbed.awaitRecovery(0));

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util";
-import { IDEMPOTENT } from "../contracts/app-scenario.ts";
+import { CLAIMED_ONCE, IDEMPOTENT } from "../contracts/app-scenario.ts";
 import type { Proportion } from "../statistics/intervals.ts";
 import { type FindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
@@ -154,7 +154,7 @@ function readApp(result: AppResult): FindingsAndCoverage {
     ],
     hasTried(finding) {
       const { property, faults } = finding;
-      if (property === IDEMPOTENT) return ofRedelivery?.hasTried(finding) ?? false;
+      if (property === IDEMPOTENT || property === CLAIMED_ONCE) return ofRedelivery?.hasTried(finding) ?? false;
       const mayBeExcused = limits.some((limit) => limit.property === property);
       const hasStruck = (name: string) => {
         const own = trials.filter(({ fault }) => fault === name);

@@ -6,7 +6,16 @@ import { isMail } from "./providers/calls.ts";
 import type { OutsideEffect } from "./providers/stubs.ts";
 
 /** The values of `--assume` that declare an assumption. Those that end in `=` are followed by a host or a call's name. */
-export const DECLARATIONS = ["idempotency-keys=", "shared-key=", "harmless=", "fallback=", "throws-after-retries"];
+export const DECLARATIONS = [
+  "idempotency-keys=",
+  "shared-key=",
+  "harmless=",
+  "fallback=",
+  "read=",
+  "effect=",
+  "untested=",
+  "throws-after-retries",
+];
 
 /** @param clause what must be true, as in `mail.example honours the key` */
 const assume = (name: string, clause: string): Assumption => ({
@@ -26,6 +35,16 @@ export const assumeHarmless = (call: string): Assumption => assume(`harmless=${c
 
 export const assumeHarmlessWrite = (table: string, fields: readonly string[] = []): Assumption =>
   assume(`harmless=write to ${table}`, `its extra write to ${new Intl.ListFormat("en-GB").format(fields)} is harmless`);
+
+export const assumeRead = (call: string): Assumption =>
+  assume(`read=${call}`, `${call} only reads (if it changes something, use --assume ${shellQuote(`effect=${call}`)})`);
+
+/** @param work a name of `ExtraWork`, or a write to a file that cannot be compared */
+export const assumeHarmlessRepeat = (work: string): Assumption =>
+  assume(
+    `harmless=${work}`,
+    `a second ${work} is harmless${work.startsWith("delayed job ") ? " (an id that names the work, such as BullMQ's jobId, prevents it)" : ""}`,
+  );
 
 export const assumeFallback = (call: string): Assumption =>
   assume(`fallback=${call}`, `${call} replaces the refused call`);

@@ -71,6 +71,7 @@ export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as c
 
 export const WORKER_FAULTS = [
   "redeliver",
+  "claim-race",
   "second-job",
   "worker-kill",
   "worker-terminate",

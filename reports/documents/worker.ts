@@ -13,6 +13,8 @@ import { escapeAndTruncate, formatDuration, joinWithAnd, plural } from "../forma
 
 const MAX_NAMES = 4;
 
+const MAX_CONDITIONS_LENGTH = 100;
+
 function listNames(all: readonly string[]): string {
   const names = [...groupBy(all, (name) => name)].map(
     ([name, { length }]) => `${escapeAndTruncate(name, 100)}${length > 1 ? ` (${length} times)` : ""}`,
@@ -33,10 +35,11 @@ function describeJob({ calls, uncountedCalls, data }: NonNullable<WorkerTest["jo
   ].join(" ");
 }
 
-const describeConditions = (conditions: readonly string[]): string =>
-  conditions.length > 0
-    ? `, if ${joinWithAnd([...new Set(conditions)].map((one) => escapeAndTruncate(one, 120)))}`
-    : "";
+/** The verdict spells out conditions that would make the table too wide. */
+function describeConditions(conditions: readonly string[]): string {
+  const text = joinWithAnd([...new Set(conditions)].map((one) => escapeAndTruncate(one, 120)));
+  return `, if ${text.length > MAX_CONDITIONS_LENGTH ? "the assumptions below hold" : text}`;
+}
 
 function showOutcome({ state, outcome, detail, conditions = [] }: WorkerTest["rows"][number]): TableCell {
   const text = escapeAndTruncate(outcome);

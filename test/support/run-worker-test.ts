@@ -49,3 +49,10 @@ export function runMailer(traits: string, ...options: string[]) {
   const declared = /^\w+ (key|twoKeys|unchecked|picky|slow|named|tally)\b/.test(traits) ? DECLARED_KEYS : [];
   return runWorkerTest(["--bullmq", "mail", ...declared, ...options], `node mailer.mjs ${traits}`);
 }
+
+/** @param steps what side-effects.mjs does after its email */
+export const runSideEffects = (steps: string, faults: string, ...options: string[]) =>
+  runWorkerTest(
+    ["--bullmq", "mail", "--only-faults", faults, "--background-within", "500ms", ...options],
+    `node side-effects.mjs ${steps}`,
+  );

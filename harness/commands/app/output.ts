@@ -3,6 +3,7 @@ import { basename, dirname, join, relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { FAILED_START_FOLDER, hideFromGit, isHiddenFromGit, type RunFolder } from "../../results/store.ts";
 import { listChangedFiles } from "../../sandbox/mounts.ts";
+import { isIncidentalName } from "../../service/data/job-files.ts";
 import type { AppPlan } from "../../service/plan.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
@@ -32,10 +33,10 @@ function moveOutput(folder: string, subfolder: string): string | undefined {
 
 const MAX_NAMED_FILES = 3;
 
-/** Names the project's files that the program has changed in the sandbox, as not tested. A repeated job may corrupt them. */
+/** Names the project's files that the program has changed in the sandbox, for a run that steps no job and so compares none. */
 export function describeUncomparedFiles({ effects }: AppPlan, cwd: string): string[] {
   const observed = effects?.in === "file" ? relative(cwd, effects.path) : undefined;
-  const files = listChangedFiles(cwd).filter((file) => file !== observed);
+  const files = listChangedFiles(cwd, isIncidentalName).filter((file) => file !== observed);
   if (files.length === 0 || effects?.in === "command") return [];
   const more = files.length > MAX_NAMED_FILES ? ` and ${files.length - MAX_NAMED_FILES} more` : "";
   return [

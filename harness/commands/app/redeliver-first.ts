@@ -1,6 +1,6 @@
 // Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results subfolder.
 
-import { IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
+import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { REDELIVER_FAULT } from "../../jobs/plan-situations.ts";
 import type { JobSummary } from "../../jobs/stepped/source/source.ts";
@@ -33,19 +33,21 @@ export async function runRedeliveryTest(
   );
   if (error instanceof HarnessError) return { error };
   if (error !== undefined) throw error;
-  const { jobPair } = request.warm ?? {};
+  const { jobPair, claimRace } = request.warm ?? {};
   const redelivers = request.warm?.redelivers && !first.job?.isDeliveredOnce;
-  if (first.error || !(redelivers || jobPair)) return first;
+  if (first.error || !(redelivers || jobPair || (claimRace && first.job?.isClaimedBySql))) return first;
   const { properties = [] } = result;
   if (!redelivers || properties.some(({ name }) => name === IDEMPOTENT)) return { ...first, redelivery: result };
   const other = properties.find(({ state }) => state !== "held");
   const message = other && other.state !== "held" ? other.message : result.statusReason;
-  // With `--bail`, a finding about two jobs ends the search before it redelivers one.
-  const ofJobPair = properties.filter(({ name, state }) => jobPair && name === SERIALIZABLE && state === "violated");
+  // With `--bail`, another finding may end the search before it redelivers one.
+  const others = properties.filter(
+    ({ name, state }) => state === "violated" && (name === CLAIMED_ONCE || (jobPair && name === SERIALIZABLE)),
+  );
   const untested = {
     name: IDEMPOTENT,
     state: "not tested",
-    message: ofJobPair[0] ? "--bail ended the run." : message,
+    message: others[0] ? "--bail ended the run." : message,
   } as const;
-  return { ...first, redelivery: { ...result, properties: [...ofJobPair, untested] } };
+  return { ...first, redelivery: { ...result, properties: [...others, untested] } };
 }

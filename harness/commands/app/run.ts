@@ -45,11 +45,12 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     function resultOf(interrupted?: string): AppResult {
       const { armRounds, leftOut = [], learned, sources, ...ofTrials } = timed;
       const meta = { ...run.envelope(), ...ofTrials, config, replay, replayAll, interrupted };
+      const files = seen.job ? [] : describeUncomparedFiles(plan, io.cwd);
       const result = assembleAppResult({
         plan: { ...plan, ...learned },
         armRounds,
         sources,
-        meta: { ...meta, leftOut: [...request.leftOut, ...leftOut, ...describeUncomparedFiles(plan, io.cwd)] },
+        meta: { ...meta, leftOut: [...request.leftOut, ...leftOut, ...files] },
       });
       return runners.includes("stepped") ? addSteppedRows(result, plan, seen) : result;
     }

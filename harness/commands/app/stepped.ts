@@ -2,7 +2,7 @@
 // each step, SIGTERM, and faults of its providers.
 import { relative, resolve } from "node:path";
 import type { StagedFault } from "../../jobs/result/worker-findings.ts";
-import { isRequired, type WorkerObservations } from "../../jobs/result/worker-test.ts";
+import { isRequired, isSearched, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
 import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
 import { failEachCall, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
@@ -51,8 +51,7 @@ export async function runSteppedRows(stepped: SteppedRun): Promise<void> {
   // An effect option takes the place of the job's first write. It adds to the job's calls.
   const job = seen.job && (!plan.effects || seen.job.calls.length > 0) ? seen.job : undefined;
   const faults = listSteppedFaults(plan).filter(
-    (fault): fault is StagedFault =>
-      fault !== "redeliver" && fault !== "second-job" && (job !== undefined || fault === "worker-kill"),
+    (fault): fault is StagedFault => !isSearched(fault) && (job !== undefined || fault === "worker-kill"),
   );
   if (faults.length === 0 || !stepped.continues()) return;
   const error = await withRecordedJob({ ...request, job }, redis, run, io, (prepared, show) =>
@@ -68,7 +67,8 @@ export async function runSteppedRows(stepped: SteppedRun): Promise<void> {
 
 async function runFirstJob({ request: { plan, redelivery: search }, run, io, seen }: SteppedRun): Promise<void> {
   if (listSteppedFaults(plan).includes("second-job") && !explainEqualJobs(plan)) seen.jobPair = { steps: 0 };
-  const warm = { ...search!.warm, deliveries: seen.deliveries, jobPair: seen.jobPair };
+  if (listSteppedFaults(plan).includes("claim-race")) seen.claimRace = { assumptions: [] };
+  const warm = { ...search!.warm, deliveries: seen.deliveries, jobPair: seen.jobPair, claimRace: seen.claimRace };
   const { job, redelivery, error } = await runRedeliveryTest({ ...search!, warm }, run.folder, io);
   if (error && !(error instanceof UntestableJob) && isRequired(plan, seen, "redeliver")) throw error;
   if (job && (plan.effects || job.calls.length + job.data.length > 0)) Object.assign(seen, { job, redelivery });

@@ -52,7 +52,7 @@ export async function searchOnReusedProcesses(
   live: { listRoutes?(): FaultSearchResult["routes"] },
 ): Promise<FaultSearchResult> {
   const { namedFaults = [], skippedFaults, deliveries, jobPair, onFirstRun } = context;
-  let { redelivers } = context;
+  let { redelivers, claimRace } = context;
   const own = {
     seed: options.seed,
 
@@ -68,8 +68,9 @@ export async function searchOnReusedProcesses(
       if (onFirstRun && source.summary!.isDeliveredOnce) redelivers = false;
       followUps = redelivers ? source.followUps : [];
       onFirstRun?.(source.summary!);
-      if (!redelivers && !jobPair) return NOTHING_SEARCHED;
-    }
+      if (!source.summary!.isClaimedBySql) claimRace = undefined;
+      if (!redelivers && !jobPair && !claimRace) return NOTHING_SEARCHED;
+    } else claimRace = undefined;
     const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
     const search = new ScenarioSearch(runner, {
       ...options,
@@ -78,6 +79,7 @@ export async function searchOnReusedProcesses(
       redelivers,
       deliveries,
       jobPair,
+      claimRace,
       unrecorded,
     });
     live.listRoutes = () => search.listRoutes();

@@ -32,7 +32,10 @@ export class Outside {
   static async open(options: OutsideOptions): Promise<Outside> {
     const { plan, cwd } = options;
     const given = plan.scenario === undefined ? {} : await loadStubsAndIgnores(plan.scenario, cwd, importTypeScript);
-    const outside = new Outside(options, new Stubs({ ...given, actions: {}, hasDefaultStubs: plan.hasStubs === true }));
+    const outside = new Outside(
+      options,
+      new Stubs({ ...given, actions: {}, assume: plan.assume, hasDefaultStubs: plan.hasStubs === true }),
+    );
     await outside.instruments.outside
       .start(() => outside.sharedPortSender)
       .catch((error: unknown) => {

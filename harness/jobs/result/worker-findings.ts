@@ -22,7 +22,7 @@ import { appFindingTexts } from "./finding-texts.ts";
 import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered } from "./loss-advice.ts";
 import { adviseOnCalls, explainRepeatedCall, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
-export type StagedFault = Exclude<WorkerFault, "redeliver" | "second-job">;
+export type StagedFault = Exclude<WorkerFault, "redeliver" | "claim-race" | "second-job">;
 
 const MAX_STEPS = 40;
 

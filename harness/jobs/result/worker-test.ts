@@ -1,9 +1,9 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
-import { IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
+import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { JobPairOutcome } from "../../races/search/job-pairs.ts";
-import type { DeliveryOutcomes } from "../../races/search/job-search.ts";
+import type { ClaimRaceOutcome, DeliveryOutcomes } from "../../races/search/job-search.ts";
 import {
   type AppResult,
   COVERAGE_BESIDE_FINDINGS,
@@ -13,7 +13,7 @@ import {
   type WorkerTest,
 } from "../../results/app-schema.ts";
 import { findingTag } from "../../results/causes.ts";
-import { assumeKeys, assumeSharedKey, listUndeclared, requireDeclarations } from "../../service/assumptions.ts";
+import { assumeRead, assumeSharedKey, listUndeclared, requireDeclarations } from "../../service/assumptions.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, explainEqualJobs, listSteppedFaults } from "../../service/plan.ts";
 import { findRetrySpanMs } from "../../service/queues/job-options.ts";
@@ -41,6 +41,7 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   job?: JobSummary | undefined;
   deliveries: DeliveryOutcomes;
   jobPair?: JobPairOutcome;
+  claimRace?: ClaimRaceOutcome;
   outcomes: Partial<Record<StagedFault, CrashStep[] | { obstacle: string }>>;
   /** The first failure of `--never` and of `--check`. A fault of null means that there was none. */
   checkFailures: (CheckFailure & { fault: StagedFault | null })[];
@@ -78,7 +79,7 @@ const ONCE = { state: "passed", outcome: "once" } as const;
 const TIMES_OUT = { state: "passed", outcome: "times out" } as const;
 
 /** Whether the search on reused processes tests this fault. Its result has the findings. */
-const isSearched = (fault: string): boolean => fault === "redeliver" || fault === "second-job";
+export const isSearched = (fault: string): boolean => ["redeliver", "claim-race", "second-job"].includes(fault);
 
 const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashStep[] => {
   const outcome = outcomes[fault];
@@ -87,9 +88,10 @@ const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashS
 
 function listAssumptions(seen: WorkerObservations, { fault, situation }: Row): Assumption[] {
   if (fault === "second-job") return (seen.jobPair?.sharedCalls ?? []).map(assumeSharedKey);
+  if (fault === "claim-race") return seen.claimRace?.assumptions ?? [];
   if (fault !== "redeliver") return listSteps(seen, fault as StagedFault).flatMap((step) => step.assumptions ?? []);
   const kind = situation === DELIVERIES.afterwards ? "afterwards" : "concurrently";
-  return (seen.deliveries[kind]?.assumedHosts ?? []).map(assumeKeys);
+  return seen.deliveries[kind]?.assumptions ?? [];
 }
 
 /** Lists what the user must still declare before a row without a failure counts as passed. */
@@ -115,6 +117,20 @@ function listDeliveryRows({ deliveries, redelivery, job }: WorkerObservations): 
     if (!harm) return { ...row, ...ONCE };
     return { ...row, state: verdict === "violated" ? "failed" : "not guaranteed", outcome: harm };
   });
+}
+
+/** A job that a queue library claims has no such row, unless the user asked for it. */
+function listClaimRows({ claimRace, redelivery, job }: WorkerObservations, plan: AppPlan): Row[] {
+  const row = { fault: "claim-race", situation: "two workers claim its row at the same time" };
+  if (!job?.isClaimedBySql) {
+    const isNamed = plan.given?.options.onlyFaults?.join().includes(row.fault);
+    return isNamed ? [{ ...row, ...NOT_TESTED }] : [];
+  }
+  const verdict = redelivery?.properties?.find(({ name }) => name === CLAIMED_ONCE)?.state;
+  if (verdict === "violated") return [{ ...row, state: "failed", outcome: "repeated" }];
+  if (verdict === "held") return [{ ...row, ...ONCE }];
+  const hasOneClaimant = claimRace?.wasContested === false && verdict === undefined;
+  return [{ ...row, ...(hasOneClaimant ? { state: "not applicable", outcome: "only one worker polls" } : NOT_TESTED) }];
 }
 
 function makeJobPairRow({ jobPair, redelivery }: WorkerObservations, plan: AppPlan): Row {
@@ -243,7 +259,7 @@ function listProperties(
   ).filter(
     (one) =>
       one.name === IDEMPOTENT ||
-      (one.name === SERIALIZABLE && one.state === "violated") ||
+      ([SERIALIZABLE, CLAIMED_ONCE].includes(one.name) && one.state === "violated") ||
       (one.state !== "held" && plan.workerFaults),
   );
   if (counted.length === 0 && !plan.workerFaults) return ofRedelivery;
@@ -331,13 +347,11 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
   const isOnlyTimed = (fault: string) => fault === "worker-terminate" && plan.effects && !job?.calls.length;
   const rows = listSteppedFaults(plan)
     .filter((fault) => !isOnlyTimed(fault))
-    .flatMap((fault) =>
-      fault === "redeliver"
-        ? listDeliveryRows(seen)
-        : fault === "second-job"
-          ? makeJobPairRow(seen, plan)
-          : makeFaultRow(seen, plan, fault),
-    )
+    .flatMap((fault) => {
+      if (fault === "redeliver") return listDeliveryRows(seen);
+      if (fault === "claim-race") return listClaimRows(seen, plan);
+      return fault === "second-job" ? makeJobPairRow(seen, plan) : makeFaultRow(seen, plan, fault);
+    })
     .map((row) => addConditions(plan, seen, row));
   const trials = rows
     .filter(({ fault }) => fault in seen.outcomes || (plan.workerFaults && job && !isSearched(fault)))
@@ -346,10 +360,10 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
   const findings = listFindings(timed, plan, seen, trials, guarantee);
   const own = [
     ...listProperties(plan, seen, rows, findings, guarantee),
-    ...requireDeclarations(
-      plan,
-      rows.flatMap((row) => listOpenAssumptions(plan, seen, row)),
-    ),
+    ...requireDeclarations(plan, [
+      ...rows.flatMap((row) => listOpenAssumptions(plan, seen, row)),
+      ...(job?.unusedReads ?? []).map(assumeRead),
+    ]),
   ];
   const properties = mergeProperties([...own, ...(timed.properties ?? [])]);
   const untested = rows

@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
+import { assumeHarmlessRepeat, assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
 import { remembersKey } from "../../service/providers/idempotency-keys.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
@@ -173,6 +173,7 @@ export class CrashPointTester {
     const assumptions = [
       ...listAssumedHosts(listAllEffects(crash, recovery)).map(assumeKeys),
       ...listExtraWrites(additional),
+      ...this.judge.compareDelayedJobs([crash.snapshot, ...recovery.snapshots]).repeated.map(assumeHarmlessRepeat),
       ...(wasRetried ? listAssumedRetries(this.plan, "stepped") : []),
     ];
     return assumptions.length > 0 ? { assumptions } : {};

@@ -1,7 +1,14 @@
 // Tells the state of the recorded job in a known queue. With any other queue, these functions find nothing. This module does no I/O.
 import type { CrashStep } from "../../results/app-schema.ts";
-import type { KnownJob } from "../../service/queues/known-job.ts";
-import { isBrieflyDelayed, isOpen, isRetryDue, listKnownJobs } from "../../service/queues/known-jobs.ts";
+import { identifyJob, type KnownJob } from "../../service/queues/known-job.ts";
+import {
+  isBrieflyDelayed,
+  isLongDelayed,
+  isOpen,
+  isRetryDue,
+  listKnownJobs,
+  nameDelayedJob,
+} from "../../service/queues/known-jobs.ts";
 import { quotable } from "../../service/shell.ts";
 import type { Snapshot } from "./snapshot.ts";
 
@@ -28,11 +35,32 @@ export function isLeftJob(recording: Recording, job: KnownJob): boolean {
   );
 }
 
+/**
+ * Compares the delayed jobs that a run has added with those of the recorded job, and names the ones that it lacks or has too often.
+ * @param snapshots the run's snapshots, in order. A job counts even if it has run and was removed since
+ */
+export function compareDelayedJobs(
+  recording: Recording,
+  snapshots: readonly Snapshot[],
+): { missing: string[]; repeated: string[] } {
+  const origins = listKnownJobs(recording.queued).map(identifyJob);
+  const listAdded = (now: Snapshot) => listKnownJobs(now).filter((job) => !origins.includes(identifyJob(job)));
+  const expected = Map.groupBy(listAdded(recording.finished).filter(isLongDelayed), nameDelayedJob);
+  const count = (name: string, now: Snapshot) => listAdded(now).filter((job) => nameDelayedJob(job) === name).length;
+  const findSurplus = (name: string) =>
+    Math.max(...snapshots.map((now) => count(name, now))) - count(name, recording.finished);
+  const names = [...expected.keys()];
+  return {
+    missing: names.filter((name) => findSurplus(name) < 0),
+    repeated: names.filter((name) => findSurplus(name) > 0),
+  };
+}
+
 /** Names the follow-up jobs that never run in this test, for the list of what is not covered. */
 export function describeDelayedJobs(recording: Recording): string[] {
   const delayed = listLeftJobs(recording).filter(({ state }) => state === "delayed");
   const names = delayed.map(({ queue, name }) => `"${name}"${name === queue ? "" : ` in the queue "${queue}"`}`);
-  return [...new Set(names)].map((name) => `the delayed job ${name} (test it as a job of its own)`);
+  return [...new Set(names)].map((name) => `the work of the delayed job ${name} (test it as a job of its own)`);
 }
 
 const listOwnJobs = (recording: Recording, now: Snapshot): KnownJob[] =>

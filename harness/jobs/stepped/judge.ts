@@ -19,6 +19,7 @@ import {
   NO_CHANGE,
   subtract,
 } from "./fields.ts";
+import { compareDelayedJobs } from "./job-state.ts";
 import { classifyOutlier, type FieldSample } from "./noise-size.ts";
 import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
@@ -208,7 +209,16 @@ export class RecoveryChecker {
       const kind = isSurplus ? classifySurplus(name, field) : isRepeat ? "repeated" : "missing";
       if (kind) mismatch[kind].push(this.describe(name, field, judged));
     }
+    for (const field of this.compareDelayedJobs(newestFirst).missing)
+      mismatch.missing.push({ subject: `the ${field}`, data: { field, text: `${field}: not added` } });
     return mismatch;
+  }
+
+  compareDelayedJobs(snapshots: readonly Snapshot[]): ReturnType<typeof compareDelayedJobs> {
+    const { ignored } = this;
+    if (ignored === "all data") return { missing: [], repeated: [] };
+    const { missing, repeated } = compareDelayedJobs(this.recording, snapshots);
+    return { missing: missing.filter((name) => !ignored.includes(name)), repeated };
   }
 
   /** Lists the fields that differ from the run without a crash, but that `compare` does not report. */

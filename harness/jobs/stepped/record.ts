@@ -104,7 +104,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     recorder.noteEffects(step.effects);
     const hasNewState = recorder.noteData(
       step,
-      await testbed.takeSnapshot(),
+      await testbed.takeSnapshot(step.files),
       hasEffect() && idleMs > PERIODIC_AFTER_IDLE_MS,
     );
     if (!hasEffect()) {
@@ -213,7 +213,7 @@ class StateRecorder {
   }
 
   /** Records the data after one step of the job. Returns true if the step changed it in a new way, so that a crash at this point must be tested. */
-  noteData({ command, effects, ...step }: JobStep, snapshot: Snapshot, isAfterJob: boolean): boolean {
+  noteData({ command, effects, files: _, ...step }: JobStep, snapshot: Snapshot, isAfterJob: boolean): boolean {
     const { isBackground } = step;
     const changed = listChangedData(this.latest, snapshot);
     const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;

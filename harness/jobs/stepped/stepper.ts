@@ -16,6 +16,8 @@ const MAX_STATEMENT_LENGTH = 240;
 export interface JobStep {
   /** The side effects that the job had produced before it sent this step's commands. */
   effects: JobEffect[];
+  /** The files that it had written by then. */
+  files?: string[];
   command?: string;
   /** When the step was complete, by the traffic log's clock. */
   atMs?: number;
@@ -87,6 +89,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
       commands: traffic.log.commands.length,
       work: traffic.workCount,
     };
+    const files = deployment.files.listWritten();
     traffic.gate.passUpTo(step.lastArrival);
     for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
     // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending commands.
@@ -106,6 +109,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     const unrelated = listUnrelatedCommands(sent, (kind) => traffic.isBackgroundKind(kind));
     return {
       effects: step.effects,
+      files,
       atMs: traffic.nowMs(),
       command: describeCommands(texts.filter((text) => !unrelated.includes(text))),
       statement: redactAndTruncate([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),

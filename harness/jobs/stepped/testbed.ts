@@ -7,6 +7,7 @@ import { readWithKeyCopies } from "../../redis/key-copies.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import { ANY_KEY } from "../../service/data/access.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
+import { isFileTable } from "../../service/data/job-files.ts";
 import type { Tables } from "../../service/data/outcome.ts";
 import { type Database, type EffectList, listLines, listRows } from "../../service/effect-lists.ts";
 import { jobIn } from "../../service/effects.ts";
@@ -86,6 +87,8 @@ export class CrashTestbed {
   private initialEffectLines: { text: string }[] = [];
   private initialKeys: Tables = {};
   private keptEffects: JobEffect[] = [];
+  /** The files that the job had written when the restored snapshot was taken. */
+  private keptFiles: readonly string[] = [];
   private earlierCalls: readonly JobEffect[] = [];
   /** The jobs of a known queue when the current workers were started. */
   private inheritedJobs: KnownJob[] = [];
@@ -194,6 +197,8 @@ export class CrashTestbed {
     this.effectList = await this.openEffectList();
     this.initialEffectLines = await this.readEffectLines();
     await deployment.effects.forget();
+    deployment.files.tables = this.job?.data.filter(isFileTable) ?? [];
+    deployment.files.forget();
   }
 
   /** Runs the user's `--check` command. @param earlier the effects before the data was last restored */
@@ -218,8 +223,12 @@ export class CrashTestbed {
     this.usualKeywordsPerLine = Math.max(1, this.deployment.effects.maxKeywordsPerLine);
   }
 
-  /** @throws MixedOutputError after `watchForMixedOutput` */
-  async takeSnapshot(): Promise<Snapshot> {
+  /**
+   * Files cannot be restored, so a snapshot records only which of them the job has written. That shows a write that a crash loses.
+   * @param files the files that were written before the last command was sent
+   * @throws MixedOutputError after `watchForMixedOutput`
+   */
+  async takeSnapshot(files = this.deployment.files.listWritten()): Promise<Snapshot> {
     const { data } = this.deployment;
     if (this.deployment.effects.maxKeywordsPerLine > this.usualKeywordsPerLine) throw new MixedOutputError();
     // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
@@ -231,6 +240,8 @@ export class CrashTestbed {
     );
     const items = indexKeysAndRows(keys, [...journals.values()].flat());
     const tables = { ...values, ...(await data.readChanges()) };
+    for (const key of [...this.keptFiles, ...files])
+      tables[key] = { source: "reads", rows: [{ key, value: "written" }] };
     return {
       timeMs: this.nowMs(),
       keys,
@@ -320,7 +331,7 @@ export class CrashTestbed {
     if (!isPaused) traffic.gate.open();
   }
 
-  private async restore({ keys, journals }: Snapshot): Promise<void> {
+  private async restore({ keys, journals, tables }: Snapshot): Promise<void> {
     const { data, effects } = this.deployment;
     const { tables: failed } = await data.restore({ ...this.checkpoint, keys });
     for (const [database, journal] of journals)
@@ -328,6 +339,8 @@ export class CrashTestbed {
         if (!(await database.writeRows(rows))) failed.push(table);
     if (failed.length > 0) throw new UntestableJob(`The table ${failed[0]} could not be restored.`);
     await effects.forget();
+    this.deployment.files.forget();
+    this.keptFiles = Object.keys(tables).filter(isFileTable);
   }
 
   /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */

@@ -4,10 +4,12 @@ import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { elideCommonPrefix } from "../../results/common-start.ts";
+import { isFileTable } from "../../service/data/job-files.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
 import { suggestReadOnly } from "../../service/providers/advice.ts";
 import { findProvider } from "../../service/providers/providers.ts";
 import {
+  deliversJobTwice,
   isRedelivered,
   JOB_PAIR_SCENARIO,
   type ScenarioTrial,
@@ -63,12 +65,12 @@ export function explainViolation(
     ];
   }
   const [reused] = seen.reusedKeys ?? [];
-  if (reused && isRedelivered(trial)) return [`${subject} sent ${reused} with the same key but other content.`];
+  if (reused && deliversJobTwice(trial)) return [`${subject} sent ${reused} with the same key but other content.`];
   const changes = pairMissingAndExtraRows(nearest.data);
   const harm =
     changes.length > 0
       ? (describeSuccessWithoutRows(
-          isRedelivered(trial) || trial.scenario === JOB_PAIR_SCENARIO ? [] : seen.answers,
+          deliversJobTwice(trial) || trial.scenario === JOB_PAIR_SCENARIO ? [] : seen.answers,
           changes,
           additions,
         ) ?? summariseChanges(changes))
@@ -77,7 +79,7 @@ export function explainViolation(
   const calls = Object.values(seen.tables).filter(({ source }) => source === "calls");
   // If a job repeats its only call, the first sentence and the steps already show the whole difference.
   const isSelfEvident =
-    isRedelivered(trial) &&
+    deliversJobTwice(trial) &&
     calls.length === 1 &&
     !calls[0]!.hasIdempotencyKeys &&
     changes.length > 0 &&
@@ -85,12 +87,17 @@ export function explainViolation(
   if (isSelfEvident) return [`${subject} ${harm}.`];
   // The same holds for the one wrong value of a Redis key that the sentence names.
   const [{ row, columns = [] } = {}, other] = changes;
-  if (isRedelivered(trial) && !other && columns.length === 1 && row?.table === `Redis ${row?.cells.key?.slice(1, -1)}`)
+  if (
+    deliversJobTwice(trial) &&
+    !other &&
+    columns.length === 1 &&
+    row?.table === `Redis ${row?.cells.key?.slice(1, -1)}`
+  )
     return [`${subject} ${harm}.`, ...suggestNextSteps(trial, changes, ruling)];
   return [
     `${subject} ${harm}.`,
     ...(testsClientRetry(trial) ? [describeRetries(seen.answers, ruling)] : []),
-    `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeSequentialOrder(nearest.order)})`}:`,
+    `+ marks this run, and - marks ${deliversJobTwice(trial) ? "one delivery" : `the closest sequential run (${describeSequentialOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
     ...(changes.some(({ row }) => isDuplicateExternalCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [IDEMPOTENCY_KEY_ADVICE]
@@ -121,6 +128,7 @@ function describeTestedSituation(
   job: string,
 ): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
+  if (mode === "claimed-together") return `Two workers claimed ${job} at the same time, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
   if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
@@ -203,6 +211,7 @@ function summariseChanges(changes: readonly RowChange[]): string {
 function describeChanges(changes: readonly RowChange[]): string {
   const [{ row, expected, columns }] = changes as [RowChange];
   const { table, source, isExtra, isRepeat } = row;
+  if (isFileTable(table) && isExtra) return `wrote to the ${table} again`;
   if (expected) {
     const read = ({ cells }: RowDiff) => redactSecrets(cells[columns[0]!] ?? "nothing");
     const values = elideCommonPrefix(read(row), read(expected), MAX_VALUE_LENGTH);
@@ -261,9 +270,13 @@ function suggestNextSteps(
     advice.push(
       "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );
-  const hasOwnHint = isRedelivered(trial) && suggestReadOnly([table]).length > 0;
+  const hasOwnHint = deliversJobTwice(trial) && suggestReadOnly([table]).length > 0;
   if (host !== undefined && !findProvider(host) && !hasOwnHint && changes.every(({ row }) => row.host === host))
     advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, add: ignore: ["${host}"]`);
+  if (isFileTable(table))
+    advice.push(
+      `If that file is only a log or a cache, pass --scenario a file with: export default { ignore: ["${table}"] }`,
+    );
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
   const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;
   if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))

@@ -70,7 +70,8 @@ export class Coverage {
       this.succeeded.add(prefixWithScenarioName(trial.scenario, answer.action));
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || !["not taken", "needless"].includes(outcome?.redelivery ?? "not taken");
-    const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
+    const isComplete = struck.length === faults.length && cameAgain && outcome?.wasClaimContested !== false;
+    const wasInjected = needsStub ? outcome?.hasStubFault === true : isComplete;
     // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other request from reaching the second pause.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);

@@ -1,12 +1,13 @@
 // Turns the diff between a tested run and a sequential run into a reportable violation, with a message and the statements that caused it.
 
-import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
+import { ATOMIC, CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { shareAnyResource, toTableId } from "../../service/data/access.ts";
 import { describeReusedKey } from "../../service/providers/idempotency-keys.ts";
 import {
+  deliversJobTwice,
   formatJobLabel,
   formatTestCaseName,
   isRedelivered,
@@ -24,6 +25,7 @@ import type { Profiler } from "./profiler.ts";
 import { diagnoseReadThenWrite } from "./read-then-write.ts";
 
 export function findTestedProperty({ actions, mode }: ScenarioTrial): string {
+  if (mode === "claimed-together") return CLAIMED_ONCE;
   if (isRedelivered({ mode })) return IDEMPOTENT;
   return actions.length === 2 || mode === "early-callback" || mode === "overtaken" ? SERIALIZABLE : ATOMIC;
 }
@@ -41,7 +43,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
   // Blame only statements on tables whose data really changed. A statement that all requests share, such as a last-seen update, would merge unrelated bugs.
   const changed = [...harmed, ...profiles.flatMap(({ changedTables }) => changedTables)];
-  const sent = profiles.flatMap(({ commands, steps }) => (isRedelivered(trial) ? steps : commands));
+  const sent = profiles.flatMap(({ commands, steps }) => (deliversJobTwice(trial) ? steps : commands));
   const writes = sent
     .filter((command) => command.writes.length > 0 && !command.isAfterWork)
     .filter((command) => command.sql === undefined || shareAnyResource(command.writes, changed));
@@ -66,7 +68,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const race = isRequestRace && !deadlock ? diagnoseReadThenWrite(entries) : undefined;
   const duplicate = isJobPair
     ? explainJobPair(profiler, judged)
-    : isRedelivered(trial)
+    : deliversJobTwice(trial)
       ? explainDuplicateJob(profiler, judged, ruling)
       : undefined;
   const ofJob = duplicate
@@ -122,6 +124,6 @@ export const affectsOtherTables = ({ subjects }: Violation, other: Violation): b
 /** Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses with correct data. */
 export function rankSeverity({ property, rank }: Violation): number {
   if (rank) return 3;
-  if (property === SERIALIZABLE || property === IDEMPOTENT) return 0;
+  if (property === SERIALIZABLE || property === IDEMPOTENT || property === CLAIMED_ONCE) return 0;
   return property === ATOMIC ? 1 : 2;
 }

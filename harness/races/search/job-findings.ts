@@ -1,6 +1,7 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import { isReadOnly } from "../../redis/commands.ts";
+import { isFileTable } from "../../service/data/job-files.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
 import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findLock } from "../../service/queues/job-commands.ts";
@@ -18,6 +19,13 @@ import type { ActionProfile, Profiler } from "./profiler.ts";
 const MAX_ADVISED_PROVIDERS = 2;
 export const NEVER_PAUSED_HINT = `If your processes never pause for that long, add --skip-faults ${LONG_PAUSE}.`;
 
+const WRITE_FILE_ONCE =
+  "Write one file for each job, named after its id. In SQLite, give the id a unique key, and use INSERT OR IGNORE.";
+const CLAIM_RACE = {
+  cause: "Both workers selected the row before either had changed it. Even one statement does not prevent that.",
+  fix: "Add FOR UPDATE SKIP LOCKED to the SELECT that chooses the rows, and change them in the same statement.",
+};
+
 const isRead = (verb: string): boolean => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
 
 const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
@@ -32,6 +40,7 @@ function suggestIdempotencyFix(ruling: RunVerdict, { steps, commands }: ActionPr
       .slice(0, MAX_ADVISED_PROVIDERS)
       .join(" ");
   if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined, usesPostgres);
+  if (ruling.nearest.data.some(({ table }) => isFileTable(table))) return WRITE_FILE_ONCE;
   const ofFollowUp = adviseOnFollowUp(ruling.nearest.data.map(({ table }) => table));
   if (ofFollowUp) return ofFollowUp;
   // A claim that is not atomic with the work would trade the duplicate for a lost job.
@@ -47,6 +56,7 @@ export function explainDuplicateJob(
 ): { cause: string; fix: string } {
   if (judged.run.outcome?.reusedKeys?.length)
     return { cause: "The provider rejects such a call, so the job cannot finish.", fix: REUSED_KEY_FIX };
+  if (judged.schedule.trial.mode === "claimed-together") return CLAIM_RACE;
   const { cause, fix } = findCause(profiler, judged, ruling);
   const repeated = ruling.nearest.data.some(({ isExtra }) => isExtra) ? listWrongCalls(ruling) : [];
   return { cause: [...suggestReadOnly(repeated).map((line) => `${line}\n`), cause].join(""), fix };

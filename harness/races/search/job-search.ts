@@ -1,11 +1,14 @@
 // Tests whether background jobs are idempotent: plans duplicate deliveries, and tracks tolerated failures and jobs that could not be tested.
+
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { SearchResultAggregator } from "../../search/tally.ts";
+import { assumeHarmlessRepeat, assumeKeys } from "../../service/assumptions.ts";
 import { describeQueueData } from "../../service/queues/job-commands.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
+import type { Assumption } from "../../verdict/property.ts";
 import { type Coverage, formatActionNames } from "./coverage.ts";
 import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
 import { type JobPairOutcome, JobPairTester } from "./job-pairs.ts";
@@ -13,7 +16,7 @@ import { listJobRequestRaces, listRedeliveryTests, listWorkerKillTests } from ".
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 import { createUntestedRouteRow } from "./routes.ts";
-import type { SearchTask } from "./schedules.ts";
+import { makeTask, type SearchTask } from "./schedules.ts";
 
 export interface JobRedeliveryOptions {
   redelivers?: boolean | undefined;
@@ -25,11 +28,19 @@ export interface JobRedeliveryOptions {
   deliveries?: DeliveryOutcomes | undefined;
   /** If given, the search also tests two different jobs, and records here what it did. */
   jobPair?: JobPairOutcome | undefined;
+  /** If given, the search also lets two workers claim the job's row, and records here what happened. */
+  claimRace?: ClaimRaceOutcome | undefined;
 }
 
-/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and at which unknown hosts a key dropped the repeat. */
+export interface ClaimRaceOutcome {
+  /** Whether two workers asked for the job together. Undefined before the test has run. */
+  wasContested?: boolean | undefined;
+  assumptions: Assumption[];
+}
+
+/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and what a pass must assume. */
 export type DeliveryOutcomes = Partial<
-  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumedHosts: string[] }>
+  Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumptions: Assumption[] }>
 >;
 
 /** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
@@ -50,6 +61,19 @@ const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string 
       ? "lease"
       : "plain";
 
+/** Lists what must be true if a run in which two workers got the job is to count as one delivery. */
+function listAssumptions({ run: { outcome }, ruling }: JudgedRun): Assumption[] {
+  const { baseline } = ruling?.nearest ?? {};
+  const isIgnored = (work: string) => ruling?.masks.ignored.includes(work.replace(/^write to /, ""));
+  const repeated = Object.entries(outcome?.extraWork ?? {}).filter(
+    ([work, amount]) => !isIgnored(work) && (amount === Infinity || amount > (baseline?.extraWork?.[work] ?? amount)),
+  );
+  return [
+    ...(outcome?.assumedIdempotent ?? []).map(assumeKeys),
+    ...repeated.map(([work]) => assumeHarmlessRepeat(work)),
+  ];
+}
+
 export class JobRedeliveryTester {
   private readonly jobs: { profiler: Profiler; action: string; target: string }[] = [];
   readonly pairs: JobPairTester;
@@ -59,6 +83,7 @@ export class JobRedeliveryTester {
   private readonly skippedFaults: readonly string[];
   private readonly redelivers: boolean;
   private readonly deliveries: DeliveryOutcomes | undefined;
+  private readonly claimRace: ClaimRaceOutcome | undefined;
   /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
   private readonly harms = new Map<string, Map<string, string | undefined>>();
   private readonly kills = new Map<string, number>();
@@ -69,6 +94,7 @@ export class JobRedeliveryTester {
       namedFaults = [],
       skippedFaults = [],
       deliveries,
+      claimRace,
       jobPair = { steps: 0 },
     }: JobRedeliveryOptions,
     coverage: Coverage,
@@ -77,6 +103,7 @@ export class JobRedeliveryTester {
     this.pairs = new JobPairTester(jobPair);
     this.redelivers = redelivers;
     this.deliveries = deliveries;
+    this.claimRace = claimRace;
     this.namedFaults = namedFaults;
     this.skippedFaults = skippedFaults;
     this.coverage = coverage;
@@ -88,27 +115,30 @@ export class JobRedeliveryTester {
     if (outline.isJobPair) return this.pairs.listTasks(profiler);
     const adding = [...profiles].filter(([, { timing }]) => timing.job && !outline.isPairOnly);
     return adding.flatMap(([action, { steps }]) => {
-      const earlyJobTasks = outline.isJob ? [] : listJobRequestRaces(profiler, action);
-      if (!this.redelivers) return earlyJobTasks;
+      const claims = this.claimRace ? [makeTask(profiler, "pairs", "claimed-together", [action])] : [];
+      const races = outline.isJob ? claims : listJobRequestRaces(profiler, action);
+      if (!this.redelivers) return races;
       const redeliveries = listRedeliveryTests(profiler, action);
       const target = formatActionNames(redeliveries[0]!);
       this.jobs.push({ profiler, action, target });
       if (!outline.isJob && !steps.some(({ isWrite }) => isWrite))
         this.coverage.untestedJobs.set(target, JOB_WROTE_NOTHING_MESSAGE);
-      return [...earlyJobTasks, ...redeliveries];
+      return [...races, ...redeliveries];
     });
   }
 
   noteOutcome(task: SearchTask, judged: JudgedRun, isHarmful: boolean): void {
     if (task.profiler.outline.isJobPair) this.pairs.noteOutcome(task, judged);
     const { run } = judged;
-    const { deliveries } = this;
+    const { deliveries, claimRace } = this;
+    if (claimRace && task.trial.mode === "claimed-together")
+      Object.assign(claimRace, { wasContested: run.outcome?.wasClaimContested, assumptions: listAssumptions(judged) });
     const redelivery = run.outcome?.redelivery ?? "not taken";
     if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
     const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
-    const assumedHosts = [...(deliveries[kind]?.assumedHosts ?? []), ...(run.outcome?.assumedIdempotent ?? [])];
+    const assumptions = [...(deliveries[kind]?.assumptions ?? []), ...listAssumptions(judged)];
     const harm = run.outcome?.reusedKeys?.length ? "key reused" : "repeated";
-    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumedHosts };
+    if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumptions };
   }
 
   /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */

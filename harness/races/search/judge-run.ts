@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import { isAccepted, isSuccess, type Outcome } from "../../service/data/outcome.ts";
 import type { TestRunSettings } from "../../service/scenario/testbed.ts";
 import {
-  isRedelivered,
+  deliversJobTwice,
   overlapsJobs,
   PRODUCER,
   type ScenarioTrial,
@@ -182,7 +182,7 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   if (trial.mode === "consecutive-jobs")
     return { schedule, run, ruling: await judgeConsecutiveJobs(profiler, outcome) };
   const { warm, subject } = profiler.runner;
-  const isJobTrial = isRedelivered(trial) || trial.mode === "overtaken";
+  const isJobTrial = deliversJobTwice(trial) || trial.mode === "overtaken";
   const rules = {
     ...profiler.rules,
     ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueFields(trial.actions[0]!) : [])],

@@ -155,7 +155,11 @@ export class Databases {
   }
 
   async hasLockWaiter(): Promise<boolean> {
-    return (await this.listLockWaiters()).some((pid) => !this.standbyPids.includes(pid));
+    return (await this.countLockWaiters()) > 0;
+  }
+
+  async countLockWaiters(): Promise<number> {
+    return (await this.listLockWaiters()).filter((pid) => !this.standbyPids.includes(pid)).length;
   }
 
   private async listLockWaiters(): Promise<number[]> {

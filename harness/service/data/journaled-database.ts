@@ -59,6 +59,9 @@ const APPLY_ROW_CHANGES_SQL = `select set_config('session_replication_role', 're
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], array(select -greatest(n, 0) from unnest($4::bigint[]) n)),
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], $4::bigint[])`;
 
+/** The condition that selects the rows of `TABLE r` whose texts are in $1. */
+const matchRows = (table: string): string => `(r.*)::text in (select (x::${table})::text from unnest($1::text[]) x)`;
+
 /** Opens a single connection that reconnects if the tests terminate its session. */
 export const openConnection = (address: pg.ClientConfig): pg.Pool =>
   new pg.Pool({ ...address, max: 1, idleTimeoutMillis: IDLE_DISCONNECT_MS, options: PG_OPTIONS }).on("error", () => {});
@@ -130,13 +133,30 @@ export class JournaledDatabase {
       this.connection.query(`select ctid::text, xmax::text from only ${table} r where ${condition} order by 1`, [
         values,
       ]);
-    const isOneOfThem = `(r.*)::text in (select (x::${table})::text from unnest($1::text[]) x)`;
     const { rows: before } = await list(
-      isOneOfThem,
+      matchRows(table),
       rows.map(({ text }) => text),
     );
     const places = before.map(({ ctid }) => ctid);
     return async () => !isDeepStrictEqual((await list("ctid = any($1::tid[])", places)).rows, before);
+  }
+
+  /** Whether these rows of one table are all unchanged, and no transaction has locked one. */
+  async areUntouched(rows: readonly JournalRow[]): Promise<boolean> {
+    const { table } = rows[0]!;
+    const query = `select from only ${table} r where ${matchRows(table)} for update skip locked`;
+    return (await this.connection.query(query, [rows.map(({ text }) => text)])).rowCount === rows.length;
+  }
+
+  /** Locks rows of one table. Resolves with a function that unlocks them, and frees this database's only connection. */
+  async lockRows(rows: readonly JournalRow[]): Promise<() => Promise<unknown>> {
+    const { table } = rows[0]!;
+    const client = (await this.connection.connect()).on("error", () => {});
+    await client.query("begin");
+    await client.query(`select from only ${table} r where ${matchRows(table)} for update`, [
+      rows.map(({ text }) => text),
+    ]);
+    return () => client.query("commit").finally(() => client.release(true));
   }
 
   /**

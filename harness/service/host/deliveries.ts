@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../clock.ts";
+import type { ExtraWorkSources } from "../data/extra-work.ts";
 import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
@@ -43,6 +44,9 @@ export interface RecordedJob {
   lastStep: string | undefined;
   /** The command that signals the job's end, such as its acknowledgement. Set only for jobs with long sleeps, where waiting for an idle worker would be slow. */
   ending: string | undefined;
+  /** The command with which a worker took the job, with its values stripped. */
+  claimKind: string | undefined;
+  extraWork: ExtraWorkSources;
 }
 
 export class JobDeliveryController implements JobDelivery {
@@ -124,18 +128,18 @@ export class JobDeliveryController implements JobDelivery {
     return { answer: await answering };
   }
 
-  /** Waits until the paused first worker sends a command, so that a short offer also reaches a worker that rarely polls. */
-  async waitForPoll({ waitedMs }: DequeuedJob): Promise<void> {
+  /** Waits until a paused worker sends a command, so that a short offer also reaches a worker that rarely polls. */
+  async waitForPoll({ waitedMs }: DequeuedJob, worker: "first" | "second" = "first"): Promise<void> {
     const { traffic, processes } = this.parts;
     const endMs = performance.now() + toDequeueTimeoutMs(waitedMs);
-    while (!traffic.gate.findNext(processes.listWorkerNames("first")) && performance.now() < endMs)
+    while (!traffic.gate.findNext(processes.listWorkerNames(worker)) && performance.now() < endMs)
       await this.sleep(POLL_INTERVAL_MS);
   }
 
   /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
   async offer(
     job: QueuedJob,
-    delivery: "first" | "second",
+    delivery: "first" | "second" | "any",
     withinMs: number,
     {
       label = `the job${delivery === "second" ? " again" : ""}`,
@@ -170,7 +174,7 @@ export class JobDeliveryController implements JobDelivery {
   async offerKnown(
     added: QueuedJob | undefined,
     { sources, waitedMs }: DequeuedJob,
-    delivery: "first" | "second",
+    delivery: "first" | "second" | "any",
     staysHeld = false,
   ): Promise<boolean> {
     if (!added?.names.some((name) => sources.includes(name))) return false;

@@ -17,6 +17,7 @@ import { isInPrivateNetwork } from "../../sandbox/current.ts";
 import type { ServerWatch } from "../../sandbox/servers/watch.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
 import { Databases } from "../data/data.ts";
+import { JobFiles } from "../data/job-files.ts";
 import type { Database } from "../effect-lists.ts";
 import { makeEnvironment } from "../environment.ts";
 import { type AppPlan, roleOf } from "../plan.ts";
@@ -73,6 +74,7 @@ export class Deployment {
   readonly checks: UserChecks;
   readonly processes: Processes;
   readonly data: Databases;
+  readonly files: JobFiles;
   readonly waits: QueueWaits;
   readonly testbed: RealTimeTestbed;
   readonly player: ScenarioExecutor;
@@ -149,12 +151,14 @@ export class Deployment {
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
     this.data = new Databases(redis.admin, surroundings.database);
     this.waits = new QueueWaits(this.data, traffic, (kind) => this.places.tell(kind));
-    const { processes, data, waits, hasPostgres } = this;
+    this.files = new JobFiles(plan, cwd, options.outputFolder);
+    const { processes, data, files, waits, hasPostgres } = this;
     this.testbed = new RealTimeTestbed({
       processes,
       traffic,
       data,
       effects,
+      files,
       waits,
       signal,
       backgroundWindowMs,

@@ -1,12 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MovableSessions } from "../../postgres/movable-sessions.ts";
 import type { Checkpoint, UnrestoredData } from "../data/data.ts";
+import { countExtraWork, type ExtraWork } from "../data/extra-work.ts";
 import type { Answer, Catalog, DequeuedJob, Tables } from "../data/outcome.ts";
 import { isQueueCommand, mayAcquireRedisLock } from "../queues/job-commands.ts";
 import { hasRole } from "../queues/queues.ts";
 import type { SendRequest } from "../scenario/client.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TimedAction } from "../scenario/testbed.ts";
 import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
+import { raceForClaim } from "./claim-race.ts";
 import { JobDeliveryController } from "./deliveries.ts";
 import { JobOverlapper } from "./job-overlap.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
@@ -61,8 +63,9 @@ export class RealTimeTestbed implements Testbed {
 
   /** Restores the databases to a checkpoint before a test run. If `isRepaired` is given, that run waits after its fault until it returns true, or a timeout. */
   async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
-    const { processes, data, traffic, effects } = this.parts;
+    const { processes, data, traffic, effects, files } = this.parts;
     await processes.awaitAllUp();
+    files.forgetContent();
     await effects.forget();
     await this.serve(checkpoint.served);
     const unrestored = await data.restore(checkpoint);
@@ -150,6 +153,10 @@ export class RealTimeTestbed implements Testbed {
     });
     if (answers.length === 1) answers.push(second.start());
     return await Promise.all(answers);
+  }
+
+  raceForClaim(job: DequeuedJob): Promise<boolean> {
+    return raceForClaim(this.parts, this.deliveries, job);
   }
 
   overlapJobs(first: TimedAction, second: TimedAction, mode: Mode): ReturnType<JobOverlapper["play"]> {
@@ -329,7 +336,22 @@ export class RealTimeTestbed implements Testbed {
     const rows = { ...(await data.readChanges()), ...(await effects.readTables()) };
     return {
       ...rows,
+      ...(this.isRecordedJobRun && this.parts.files.readChanges().tables),
       ...(comparedKeys.length > 0 && (await data.readChangedKeys(this.checkpoint!, comparedKeys, leastTtlMs))),
+    };
+  }
+
+  /** Files are not restored, so only a job that has run before changes them in the same way each time. */
+  private get isRecordedJobRun(): boolean {
+    return this.deliveries.recordedJob !== undefined && !this.deliveries.runsProducer && this.checkpoint !== undefined;
+  }
+
+  async countExtraWork(): Promise<ExtraWork | undefined> {
+    if (!this.isRecordedJobRun) return undefined;
+    const { data, files } = this.parts;
+    return {
+      ...(await countExtraWork(data, this.checkpoint!, this.deliveries.recordedJob!.extraWork)),
+      ...Object.fromEntries(files.readChanges().opaque.map((table) => [`write to ${table}`, Infinity])),
     };
   }
 

@@ -13,7 +13,7 @@ const SUCCESS = { ok: true, success: true };
 const TOKEN = { access_token: "stub", token: "stub", token_type: "Bearer", expires_in: 3_600 };
 
 const MONITORING_HOST =
-  /(^|\.)(sentry\.io|datadoghq\.(com|eu)|newrelic\.com|posthog\.com|logtail\.com|honeycomb\.io|bugsnag\.com|rollbar\.com)$/;
+  /(^|\.)(sentry\.io|datadoghq\.(com|eu)|newrelic\.com|posthog\.com|logtail\.com|honeycomb\.io|bugsnag\.com|rollbar\.com|hc-ping\.com|cronitor\.link|nosnch\.in)$/;
 
 const isTokenRequest = ({ url, body }: Pick<ReceivedCall, "url" | "body">): boolean =>
   /\/(access_?)?token\/?$/i.test(new URL(url).pathname) || /(^|[&"])grant_type[="]/.test(body);
@@ -28,6 +28,10 @@ export function isIncidental(call: ReceivedCall): boolean {
   const isRead = isGraphqlQuery(call.body) || findProvider(hostname)?.isRead?.(call);
   return isRead || isTokenRequest(call) || MONITORING_HOST.test(hostname);
 }
+
+/** Whether a GET request goes to a host of which nothing is known. Some, such as SMS gateways, act on one. */
+export const mayBeEffect = (call: ReceivedCall): boolean =>
+  call.method === "GET" && !findProvider(new URL(call.url).hostname) && !isIncidental(call);
 
 export function answerWithSuccess(call: ReceivedCall): Response {
   const { hostname } = new URL(call.url);

@@ -59,6 +59,7 @@ export class StubRouter {
   private readonly tls: TlsTermination;
   private readonly stubPorts = new Map<string, number>();
   private readonly refusalsFile: string;
+  private readonly lookupsFile: string;
   private readonly servedAddresses = new Set<string>();
   private readonly sendmail: string;
   private nameServer: { close(): void } | undefined;
@@ -69,6 +70,8 @@ export class StubRouter {
     this.tls = terminateTls(this.stubAddresses.map(readHost), options.stubs.hasDefaults);
     this.refusalsFile = join(options.folder, "refusals");
     writeFileSync(this.refusalsFile, "");
+    this.lookupsFile = join(options.folder, "lookups");
+    writeFileSync(this.lookupsFile, "");
     this.sendmail = join(options.folder, "sendmail");
     writeFileSync(this.sendmail, SENDMAIL_SCRIPT, { mode: 0o755 });
   }
@@ -86,7 +89,7 @@ export class StubRouter {
     for (const place of [ANY_WEB_HOST, ANY_MAIL_HOST])
       this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
     if (!isInPrivateNetwork()) return;
-    this.nameServer = startNameServer();
+    this.nameServer = startNameServer((host) => appendFileSync(this.lookupsFile, `${host}\n`));
     await this.serveKnownPorts(STUB_ADDRESS, findSender);
   }
 
@@ -111,6 +114,11 @@ export class StubRouter {
   /** The `HOST:PORT` of each connection so far that not even a default stub could serve. A part that is not known is empty. */
   listRefusals(): string[] {
     return readFileSync(this.refusalsFile, "utf8").split("\n").filter(Boolean);
+  }
+
+  /** The outside hosts whose address the service has looked up so far, in order. */
+  listLookups(): string[] {
+    return readFileSync(this.lookupsFile, "utf8").split("\n").filter(Boolean);
   }
 
   /** The variables that make a process find the replacement of `sendmail` first. */
@@ -156,6 +164,8 @@ export class StubRouter {
           web: await redirect(ANY_WEB_HOST),
           mail: await redirect(ANY_MAIL_HOST),
           refusalsFile: this.refusalsFile,
+          lookupsFile: this.lookupsFile,
+          isPrivate: isInPrivateNetwork(),
           sendmail: this.sendmail,
           allowed: this.options.allowed,
         }

@@ -86,11 +86,14 @@ export class Stubs {
   onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | Response | undefined>) | undefined;
   /** If set, each call gets its reply only when this has resolved. An effect has been carried out by then. */
   holdReply: ((call: ReceivedCall, isOpen: IsOpen) => Promise<void>) | undefined;
+  /** If set, the next call to this route gets this body in place of its reply. */
+  replacedReply: { route: string; body: string } | undefined;
   /** A sentence for each call whose provider rejects the form of its idempotency key. */
   readonly invalidKeys: string[] = [];
   /** The entries of the scenario's `ignore` that have matched a host or a route. */
   readonly usedIgnoreEntries = new Set<string>();
   private readonly ignored: readonly string[];
+  private readonly assume: NonNullable<LoadedScenario["assume"]>;
   /** Whether hosts without a stub of their own get the default one. */
   readonly hasDefaults: boolean;
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
@@ -103,8 +106,9 @@ export class Stubs {
   /** The webhooks that stubs will send once the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
-  constructor({ services = {}, ignore = [], hasDefaultStubs = false }: LoadedScenario, testbed?: Testbed) {
+  constructor({ services = {}, ignore = [], hasDefaultStubs = false, assume = {} }: LoadedScenario, testbed?: Testbed) {
     this.ignored = ignore;
+    this.assume = assume;
     this.hasDefaults = hasDefaultStubs;
     this.services = services;
     this.testbed = testbed;
@@ -149,6 +153,11 @@ export class Stubs {
       return response;
     }
     this.received.push(call);
+    if (this.replacedReply?.route === formatRoute(call)) {
+      const { body } = this.replacedReply;
+      this.replacedReply = undefined;
+      return new Response(body, { headers: { "content-type": "application/json" } });
+    }
     if (this.holdReply) await this.holdReply(call, isOpen);
     const response = await (key ? this.executeOnce(call, key, execute) : execute());
     for (const callback of callbacks) await this.planCallback(callback);
@@ -262,8 +271,16 @@ export class Stubs {
     return true;
   }
 
+  /** Whether the user has said what a call is: an effect, a read, or something to ignore. */
+  isDeclared(call: ReceivedCall): boolean {
+    const [{ host, hostname }, route] = [new URL(call.url), formatRoute(call)];
+    const isIgnored = [host, hostname, route].some((name) => this.isIgnored(name));
+    return isIgnored || this.assume[`effect=${route}`] === true || this.assume[`read=${route}`] === true;
+  }
+
   isEffect(call: ReceivedCall): boolean {
     const { host, hostname, pathname } = new URL(call.url);
+    if (this.assume[`effect=${formatRoute(call)}`]) return true;
     if (isReadOnly(call) || isTelemetryHost(pathname)) return false;
     const names = isMail(call) ? ["mail"] : [host, hostname, formatRoute(call)];
     return !this.hasDefaults || !(isIncidental(call) || names.some((name) => this.isIgnored(name)));

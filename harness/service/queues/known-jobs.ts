@@ -9,7 +9,7 @@ import { readBullmqRows, readGraphileJobs, readPgBossJobs } from "./postgres-job
 
 const READERS: readonly JobReader[] = [readBullJobs, readBullmqRows, readPgBossJobs, readGraphileJobs];
 
-/** A follow-up job with at most this delay is tested as a part of its origin. Later ones are not tested. */
+/** A follow-up job with at most this delay is tested as a part of its origin. Later ones are only counted. */
 const MAX_AWAITED_DELAY_MS = 3_000;
 /** A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would hide a loss. */
 const MAX_AWAITED_BACKOFF_MS = 10_000;
@@ -48,6 +48,12 @@ export const isBrieflyDelayed = (job: KnownJob, nowMs: number): boolean =>
   job.error === undefined &&
   job.dueAtMs - job.addedAtMs < MAX_AWAITED_DELAY_MS + 1 &&
   isDueWithin(job, nowMs, Number.POSITIVE_INFINITY);
+
+/** Whether a job was added with a delay that the test does not wait out. */
+export const isLongDelayed = ({ state, error, dueAtMs, addedAtMs }: KnownJob): boolean =>
+  state === "delayed" && error === undefined && dueAtMs - addedAtMs >= MAX_AWAITED_DELAY_MS + 1;
+
+export const nameDelayedJob = ({ name }: KnownJob): string => `delayed job ${name}`;
 
 /** Whether a waiting job is due soon, and not so late that nobody will start it. */
 export const isAboutToRun = ({ state, dueAtMs }: KnownJob, nowMs: number): boolean =>

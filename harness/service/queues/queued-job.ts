@@ -1,9 +1,11 @@
 // Captures a queued job as the Redis keys and table rows that its producer wrote, so that it can be enqueued again without knowing the queue library.
+
 import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "../data/data.ts";
 import type { JournaledDatabase, JournalRow, RowVersion } from "../data/journaled-database.ts";
 import { isHousekeepingRow } from "./postgres-jobs.ts";
+import { requeueKeys } from "./requeue.ts";
 
 interface StoredKey extends KeyCopy {
   name: string;
@@ -161,19 +163,44 @@ export class QueuedJob {
 
   /** Enqueues the job again by restoring its original keys and rows. Resolves with false if a transaction has locked the job's row. */
   async put(): Promise<boolean> {
-    const isWritten = await this.write(
-      (key) => key,
-      (row) => (row.n > 0 ? row : []),
-    );
-    for (const { database } of this.tables.slice(0, 1))
-      for (const [channel, payload] of this.notifications) await database.notify(channel, payload);
+    await this.restoreKeys((key) => key);
+    return await this.putRows();
+  }
+
+  private async putRows(): Promise<boolean> {
+    const isWritten = await this.writeRows((row) => (row.n > 0 ? row : []));
+    await this.notify();
     return isWritten;
   }
 
-  /** Like `put`, but the `kept` columns of the job's row stay as they are. Resolves with the job as it is now stored, or undefined if its row is locked. */
+  /** Repeats the notifications that announced the job. */
+  async notify(): Promise<void> {
+    for (const { database } of this.tables.slice(0, 1))
+      for (const [channel, payload] of this.notifications) await database.notify(channel, payload);
+  }
+
+  private get queuedRows(): JournalRow[] {
+    return this.tables[0]!.rows.filter(({ n }) => n > 0);
+  }
+
+  /** Locks the job's rows in its first table. Resolves with a function that unlocks them. */
+  lockRows(): Promise<() => Promise<unknown>> {
+    return this.tables[0]!.database.lockRows(this.queuedRows);
+  }
+
+  /** Whether no worker has changed or locked the job's rows in its first table. */
+  isUntouched(): Promise<boolean> {
+    return this.tables[0]!.database.areUntouched(this.queuedRows);
+  }
+
+  /**
+   * Like `put`, but the other jobs in its keys, and the `kept` columns of its row, stay as they are. Resolves with the job as it is now
+   * stored, or undefined if its row is locked.
+   */
   async putAgain(kept: readonly string[]): Promise<QueuedJob | undefined> {
     const current = kept.length > 0 ? (await this.listRowVersions()).at(-1) : undefined;
-    if (!(await this.put())) return undefined;
+    await requeueKeys(this.data.redis, this.keys);
+    if (!(await this.putRows())) return undefined;
     return (current && (await this.copyColumns(current, kept))) ?? this;
   }
 
@@ -192,16 +219,11 @@ export class QueuedJob {
 
   /** Undoes the enqueueing of the job. Call this only before any worker has dequeued it. */
   async remove(): Promise<void> {
-    await this.write(
-      ({ before }) => before,
-      (row) => ({ ...row, n: -row.n }),
-    );
+    await this.restoreKeys(({ before }) => before);
+    await this.writeRows((row) => ({ ...row, n: -row.n }));
   }
 
-  private async write(
-    chooseKey: (key: StoredKey) => KeyCopy | undefined,
-    chooseRow: (row: JournalRow) => JournalRow | [],
-  ): Promise<boolean> {
+  private async restoreKeys(chooseKey: (key: StoredKey) => KeyCopy | undefined): Promise<void> {
     const transaction = this.data.redis.multi();
     for (const stored of this.keys) {
       const copy = chooseKey(stored);
@@ -209,6 +231,9 @@ export class QueuedJob {
       if (copy) transaction.restore(copy.key, Math.max(0, copy.ttlMs), copy.dump);
     }
     await transaction.exec();
+  }
+
+  private async writeRows(chooseRow: (row: JournalRow) => JournalRow | []): Promise<boolean> {
     for (const { database, rows } of this.tables) {
       const chosen = rows.flatMap(chooseRow);
       if (chosen.length > 0 && !(await database.writeRows(chosen))) return false;

@@ -9,6 +9,8 @@ import type { ScenarioOutline } from "./trial.ts";
 export type LoadedScenario = AppScenario<unknown> & {
   /** Whether every outside host that `services` omits gets a stub that answers with a success. */
   hasDefaultStubs?: boolean;
+  /** The facts that the user declared with `--assume`. */
+  assume?: Readonly<Record<string, boolean>> | undefined;
 };
 
 const functionSchema = z.custom((value) => typeof value === "function", "must be a function");

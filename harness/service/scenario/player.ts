@@ -123,6 +123,7 @@ export class ScenarioExecutor {
     return {
       answers,
       tables,
+      extraWork: await this.testbed.countExtraWork?.(),
       reusedKeys: this.stubs.listReusedKeys(),
       assumedIdempotent: this.stubs.listAssumedIdempotent(),
       deduplicatedCalls: this.stubs.listDeduplicatedCalls(),

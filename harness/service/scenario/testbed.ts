@@ -1,4 +1,4 @@
-import type { Answer, Catalog, DequeuedJob, JobOverlap, RedeliveryResult, Tables } from "../data/outcome.ts";
+import type { Answer, Catalog, DequeuedJob, JobOverlap, Outcome, RedeliveryResult, Tables } from "../data/outcome.ts";
 import type { SendRequest } from "./client.ts";
 import type { Mode } from "./trial.ts";
 
@@ -59,9 +59,13 @@ export interface Testbed {
   /** Advances time in growing steps so that locks can expire. Yields the total time after each step. */
   waitForLockExpiry(): AsyncIterable<number>;
   readTables(): Promise<Tables>;
+  /** Absent in simulations. */
+  countExtraWork?(): Promise<Outcome["extraWork"]>;
   readCatalog(): Promise<Catalog>;
   /** Controls which worker gets a job, and when. Absent in simulations, and if the service has no separate worker processes. */
   readonly jobs?: JobDelivery | undefined;
+  /** Lets two workers claim a job's row at the same time, and resolves with whether both asked for it. Absent in simulations. */
+  raceForClaim?(job: DequeuedJob): Promise<boolean>;
   /** Runs the second action and its job while the first action or its job is paused. Absent in simulations. */
   overlapJobs?(
     first: TimedAction,

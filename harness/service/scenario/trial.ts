@@ -25,6 +25,8 @@ const TRIAL_MODES = {
   "redelivered-afterwards": "redelivered-afterwards",
   /** The job is delivered again after it has finished and its leases have expired. */
   "redelivered-late": "redelivered-late",
+  /** Two workers claim the job's row at the same time. */
+  "claimed-together": "claimed-together",
   /** A worker runs a job before the request that enqueued it has finished, because that request is paused. */
   overtaken: "overtaken",
   /** Two different jobs run sequentially, to see whether the second is taken for a repeat of the first. */
@@ -112,6 +114,10 @@ export const testsClientRetry = ({ mode }: ScenarioTrial): boolean => mode === "
 
 export const isRedelivered = ({ mode }: Pick<ScenarioTrial, "mode">): boolean => mode.startsWith("redelivered");
 
+/** Whether two workers may get the same job, from its queue or by their own claims. */
+export const deliversJobTwice = (trial: Pick<ScenarioTrial, "mode">): boolean =>
+  isRedelivered(trial) || trial.mode === "claimed-together";
+
 export const overlapsJobs = ({ mode }: Pick<ScenarioTrial, "mode">): boolean =>
   mode.startsWith("overlapping") ||
   mode === "jobs-in-one-worker" ||
@@ -158,7 +164,7 @@ export function formatTestCaseName(
   { scenario, mode, actions, failingHost }: ScenarioTrial,
   outline: ScenarioOutline,
 ): string {
-  const subject = isRedelivered({ mode }) ? formatJobLabel(actions[0]!, outline) : undefined;
+  const subject = deliversJobTwice({ mode }) ? formatJobLabel(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;
   const endings: Partial<Record<Mode, string>> = {
     twice: " twice",
@@ -169,6 +175,7 @@ export function formatTestCaseName(
     "redelivered-and-killed": " with a killed worker",
     "redelivered-afterwards": " again afterwards",
     "redelivered-late": " again after its lease",
+    "claimed-together": " claimed by two workers",
     overtaken: " overtaken by its job",
     "consecutive-jobs": " in sequence",
     "jobs-in-one-worker": " in one worker",

@@ -1,5 +1,6 @@
 // Checks that a job succeeds without any fault. A job that always fails behaves the same on every delivery, and would pass every test.
 
+import { hostname } from "node:os";
 import { stripVTControlCharacters } from "node:util";
 import { UsageError } from "../../../core/errors.ts";
 import { LOOPBACK_HOST } from "../../../core/host-names.ts";
@@ -8,6 +9,7 @@ import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import { SENDMAIL_REFUSAL } from "../../../sandbox/sendmail.ts";
 import type { Tables } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
+import { isMail } from "../../../service/providers/calls.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../../../service/providers/known-ports.ts";
 import { findFinalError, listFedQueues } from "../../../service/queues/bull-keys.ts";
 import { adviseOnJobName } from "../../../service/queues/job-options.ts";
@@ -73,6 +75,20 @@ export function explainRefusals(
   return refusal && explainRefusal(refusal);
 }
 
+/** Explains a host that the job has looked up and never called. Its work with that host would be untested. */
+function explainUncalledHost({ outside, player: { stubs } }: Deployment, lookupsBefore: number): string | undefined {
+  const called = stubs.received.map(({ url }) => new URL(url).hostname);
+  const uncalled = [...new Set(outside.listLookups().slice(lookupsBefore))].filter(
+    (host) => host.includes(".") && !host.startsWith(hostname()) && !called.includes(host) && !stubs.isIgnored(host),
+  );
+  // An email does not name its server.
+  const host = uncalled[stubs.received.some(isMail) ? 1 : 0];
+  return (
+    host &&
+    `The job looked up ${host}, but never called it. If it refuses the stub's address, allow that address for the test. If it needs no call, pass --scenario a file with: export default { ignore: ["${host}"] }`
+  );
+}
+
 /** Finds an endpoint that has carried out the same call more than once. */
 const findRepeatedCall = (calls: Tables): string | undefined =>
   Object.keys(calls).find((route) => {
@@ -93,6 +109,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     processes,
   } = deployment;
   const [refusalsBefore, callsBefore] = [outside.listRefusals().length, stubs.received.length];
+  const lookupsBefore = outside.listLookups().length;
   let [celeryFailure, loggedError]: (string | undefined)[] = [];
   deployment.onOutput = (line) => {
     if (CELERY_FAILURE.test(line)) celeryFailure ??= line;
@@ -138,6 +155,8 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
       throw new FailingJob(`The job fails without any fault. ${stubs.invalidKeys[0]} Change the key.`);
     const [failure, refusal] = [await findFailure(), explainRefusals(deployment, refusalsBefore)];
     if (!failure && refusal) throw new FailingJob(refusal);
+    const uncalled = failure ? undefined : explainUncalledHost(deployment, lookupsBefore);
+    if (uncalled) throw new FailingJob(uncalled);
     if (!failure) return;
     const [what, error, job] = failure;
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");

@@ -9,6 +9,7 @@ import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import { toKeyId } from "../../../service/data/access.ts";
 import type { Checkpoint } from "../../../service/data/data.ts";
+import { findExtraWorkSources } from "../../../service/data/extra-work.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
@@ -31,6 +32,7 @@ import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./fir
 import { captureFollowUp } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
 import { addJob } from "./producer.ts";
+import { planReadControls } from "./unused-reads.ts";
 
 export const JOB_SCENARIO_NAME = "default";
 const JOB_ACTION_NAME = "job";
@@ -53,12 +55,16 @@ export interface JobSummary {
   /** The outside calls and emails that count as effects, and those that do not, such as reads. */
   calls: string[];
   uncountedCalls: string[];
-  /** The tables and key patterns in which the job left its own data. */
+  /** The GET requests that may be effects, because the job does not need their replies. */
+  unusedReads?: string[];
+  /** The tables, key patterns and files in which the job left its own data. */
   data: string[];
   /** The tables and columns that are not compared. */
   ignored: readonly string[];
   /** True if a known queue would not run the job again after its worker's death. */
   isDeliveredOnce?: boolean;
+  /** True if the job is a row that the program claims with its own SQL. */
+  isClaimedBySql?: boolean;
   /** How long idle workers can still be busy with the job. Absent if they also do other work, which takes longer to tell from the job's. */
   idleMs?: number | undefined;
 }
@@ -81,13 +87,13 @@ export class JobSource implements ActionSource {
 
   /** Loads the user's optional file with stubs and ignored fields. @throws UsageError if the file is invalid */
   static async open(
-    { scenario, check, never = [] }: AppPlan,
+    { scenario, check, never = [], assume }: AppPlan,
     cwd: string,
     hasDefaultStubs = false,
     name = JOB_SCENARIO_NAME,
   ): Promise<JobSource> {
     const given = scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript);
-    return new JobSource({ ...given, hasDefaultStubs }, name, check !== undefined || never.length > 0);
+    return new JobSource({ ...given, hasDefaultStubs, assume }, name, check !== undefined || never.length > 0);
   }
 
   private constructor(additions: JobSource["additions"], name: string, hasChecks: boolean) {
@@ -160,6 +166,7 @@ export class JobSource implements ActionSource {
     const jobs = await readKnownJobs(data, started.keys);
     const queued = await data.makeCheckpoint();
     player.stubs.received.length = 0;
+    const noteChangedFiles = deployment.files.discover();
     const requireSuccess = watchFirstRun(deployment, started.keys);
 
     // Commands that workers send before they receive the job count as background traffic.
@@ -172,6 +179,9 @@ export class JobSource implements ActionSource {
     const isHopeless = () => explainRefusals(deployment) !== undefined;
     const sources = await deliveries.offer(added, "first", dequeueTimeoutMs, { isHopeless });
     const waitedMs = performance.now() - offeredMs;
+    const claimKind = traffic.log.commands.findLast(({ sql }) =>
+      sources.some((name) => sql?.includes(name.split(".").at(-1)!)),
+    )?.kind;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0) {
       const advice =
@@ -196,6 +206,15 @@ export class JobSource implements ActionSource {
     this.longestIdleMs ??= idleMs;
     facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
     const lastCommands = this.findLastCommands(deployment, facts);
+    const own = traffic.log.commands.filter(
+      (one) => !traffic.isBackgroundKind(one.kind) && !isQueueCommand(one, facts),
+    );
+    const extraWork = await findExtraWorkSources(
+      data,
+      queued.keys,
+      own.map(({ words = [] }) => words),
+    );
+    noteChangedFiles(this.additions.ignore ?? []);
     if (this.facts) facts.row = this.facts.row;
     else {
       const hasOtherWork = traffic.log.commands.some(
@@ -203,6 +222,7 @@ export class JobSource implements ActionSource {
       );
       const written = await listWrittenData(deployment, facts, queued);
       this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
+      const listUnusedReads = await planReadControls(deployment, { job, facts, queued });
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
       this.outlines = [await this.describeOutline(deployment, facts, written)];
       const { ignore } = this.outlines[0]!;
@@ -211,13 +231,15 @@ export class JobSource implements ActionSource {
       this.summary = {
         ...written.summary,
         data: written.summary.data.filter((name) => !ignore.includes(name)),
+        unusedReads: this.name === JOB_SCENARIO_NAME ? await listUnusedReads() : [],
         ignored: ignore,
         isDeliveredOnce: jobs.length > 0 && jobs.every(({ isRedeliverable }) => !isRedeliverable),
+        isClaimedBySql: jobs.length === 0 && !facts.library && job.tables.length > 0,
         idleMs: jobs.length > 0 && !hasOtherWork ? facts.idleMs : undefined,
       };
     }
     this.facts = facts;
-    deliveries.recordedJob = { job, facts, ...lastCommands };
+    deliveries.recordedJob = { job, facts, claimKind, extraWork, ...lastCommands };
 
     player.stubs.received.length = 0;
     await deliveries.holdWorkers();
@@ -311,7 +333,7 @@ function describeServedQueues(keys: KeyCopies): string {
 
 /** Lists the tables that the job's run has changed, and the Redis keys that its own code used. */
 async function listWrittenData(
-  { data, traffic, player }: Deployment,
+  { data, traffic, player, files }: Deployment,
   facts: DequeuedJob,
   before: Checkpoint,
 ): Promise<WrittenData> {
@@ -323,8 +345,12 @@ async function listWrittenData(
   const nameCalls = (areEffects: boolean) =>
     stubs.received.filter((call) => stubs.isEffect(call) === areEffects).map(nameCall);
   const stored = { ...(await data.readChanges()), ...(await data.readChangedKeys(before, keys.map(toKeyId), 0)) };
-  const summary = { calls: nameCalls(true), uncountedCalls: [...new Set(nameCalls(false))], data: Object.keys(stored) };
-  return { tables: Object.keys(await player.readEffects()), keys, summary };
+  const summary = {
+    calls: nameCalls(true),
+    uncountedCalls: [...new Set(nameCalls(false))],
+    data: [...Object.keys(stored), ...files.tables],
+  };
+  return { tables: [...Object.keys(await player.readEffects()), ...files.tables], keys, summary };
 }
 
 /** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */

@@ -26,24 +26,30 @@ function chooseDefault({ web, mail }: DefaultRedirects, host: string, port: numb
 }
 
 export function redirectHosts(redirects: readonly HostRedirect[], defaults?: DefaultRedirects): void {
-  // Give each stubbed host its own loopback address, so that it is still recognised if a client such as nodemailer resolves the name itself.
+  // Give each stubbed host its own address, so that it is still recognised if a client such as nodemailer resolves the name itself.
   const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
   function findAddress(host: string): string | undefined {
     if (defaults?.allowed.some((endpoint) => endpoint.startsWith(`${host}:`))) return undefined;
     if (defaults && isOutside(host) && !net.isIP(host) && !hosts.includes(host)) hosts.push(host);
     const index = hosts.indexOf(host);
-    return index < 0 ? undefined : `127.77.${index >> 7}.${1 + (index & 127)}`;
+    return index < 0 ? undefined : `${defaults?.isPrivate ? 11 : 127}.77.${index >> 7}.${1 + (index & 127)}`;
   }
   const answer = (owner: object, name: string, results: (address: string, options: unknown) => unknown[]) => {
     const apply = (original: () => unknown, self: unknown, args: unknown[]) => {
       const address = findAddress(String(args[0]));
       if (!address) return Reflect.apply(original, self, args);
-      process.nextTick(args.at(-1) as DnsCallback, null, ...results(address, args[1]));
+      if (defaults) tryOr(() => appendFileSync(defaults.lookupsFile, `${args[0]}\n`), undefined);
+      const found = results(address, args[1]);
+      if (typeof args.at(-1) !== "function") return Promise.resolve(found[0]);
+      process.nextTick(args.at(-1) as DnsCallback, null, ...found);
     };
     Reflect.set(owner, name, new Proxy(Reflect.get(owner, name), { apply }));
   };
   answer(dns, "lookup", (address, options) => (Object(options).all ? [[{ address, family: 4 }]] : [address, 4]));
-  for (const owner of [dns, dns.Resolver.prototype]) {
+  answer(dns.promises, "lookup", (address, options) => [
+    Object(options).all ? [{ address, family: 4 }] : { address, family: 4 },
+  ]);
+  for (const owner of [dns, dns.Resolver.prototype, dns.promises, dns.promises.Resolver.prototype]) {
     answer(owner, "resolve4", (address) => [[address]]);
     answer(owner, "resolve6", () => [[]]);
   }

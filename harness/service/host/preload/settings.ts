@@ -15,6 +15,10 @@ export interface DefaultRedirects {
   mail: HostRedirect;
   /** The file to which the process appends the `HOST:PORT` of each connection that failed. */
   refusalsFile: string;
+  /** The file to which the process appends each outside host that it looks up. */
+  lookupsFile: string;
+  /** Whether the process has a private network. Only there can a stub safely have an address that looks public. */
+  isPrivate: boolean;
   /** The program that the process starts in place of any `sendmail`. */
   sendmail: string;
   /** The endpoints (`host:port`) of the servers that the user named. */
