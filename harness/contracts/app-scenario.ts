@@ -83,3 +83,5 @@ export const ATOMIC = "atomic";
 /** A job that is delivered twice ends as one that is delivered once. */
 export const IDEMPOTENT = "idempotent";
 export const CLAIMED_ONCE = "claimed once";
+/** The kind of finding in which an outage of all schedulers loses stored work. */
+export const MISSED_TICKS = "missed ticks";

@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { assumptionSchema } from "../verdict/property.ts";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema, sourceExcerptSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
 import { singleSimulationResultSchema, timelineEntrySchema } from "./simulation-schema.ts";
@@ -268,7 +269,7 @@ export const appResultSchema = z.object({
   series: z.array(seriesPointSchema),
   /** When the work of this round began, in ns since the start of the run. The times of faults are counted from here. */
   loadStartNs: z.int(),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
 });
 
 export type AppResult = z.infer<typeof appResultSchema>;

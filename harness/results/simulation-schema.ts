@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { commandFaultSchema } from "../contracts/command-fault.ts";
 import { findingKeySchema } from "../verdict/finding-key.ts";
+import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
 import { mergedShardSchema, shardSchema } from "./shards.ts";
 
@@ -165,7 +166,7 @@ export const singleSimulationResultSchema = z.object({
   share: shardProgressSchema.optional(),
   /** The shards that were merged into this result, by `harness merge` or from remote agents. */
   shards: z.array(mergedShardSchema).optional(),
-  warnings: z.array(z.string()),
+  warnings: z.array(warningSchema),
 });
 
 /** The result of `harness explore FILE`, and of a replay of its counterexample. */

@@ -1,6 +1,7 @@
 import { groupBy } from "../core/collections.ts";
 import { sum } from "../statistics/sums.ts";
 import type { Property } from "../verdict/property.ts";
+import { warningAbout } from "../verdict/warnings.ts";
 import type { Status } from "./common-schema.ts";
 import type { SimulationResult, SuiteSimulationResult } from "./simulation-schema.ts";
 
@@ -47,7 +48,7 @@ export function mergeSimulationResults(
       ),
     }),
     limits: members.flatMap(({ simulation: arm, limits = [] }) => limits.map((limit) => ({ ...limit, arm }))),
-    warnings: members.flatMap(({ simulation, warnings }) => warnings.map((text) => `${simulation}: ${text}`)),
+    warnings: members.flatMap(({ simulation, warnings }) => warnings.map((text) => warningAbout(simulation, text))),
     schedules: sum(members, ({ schedules }) => schedules),
     schedulesByFaults: sumSchedulesByFaults(members),
     simulations: [...members],

@@ -1,9 +1,11 @@
 // The options and result types shared by all searches of fault schedules.
+
 import type { CommandFaultName } from "../contracts/search-faults.ts";
 import type { Shard } from "../results/shards.ts";
 import type { HttpRouteOutcome, ShardProgress } from "../results/simulation-schema.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
+import type { Warning } from "../verdict/warnings.ts";
 import type { MatchedKnownFinding } from "./known-findings.ts";
 import type { RecordedTimeline, ScheduleRunResult } from "./observed.ts";
 import type { SearchProgress } from "./pool.ts";
@@ -61,7 +63,7 @@ export interface FaultSearchResult {
   leftOut: string[];
   limits: Limit[];
   assumptions?: Assumption[] | undefined;
-  warnings: string[];
+  warnings: Warning[];
   schedules: number;
   schedulesByFaults?: number[] | undefined;
   covered?: FaultCoverage | undefined;

@@ -4,6 +4,7 @@ import type { InjectedRequestFault } from "../traffic/request-log.ts";
 import type { RecordedTimelineEntry } from "../traffic/timeline.ts";
 import type { PropertyEvidence } from "../verdict/evidence.ts";
 import type { Assumption, Limit } from "../verdict/property.ts";
+import type { Warning } from "../verdict/warnings.ts";
 import type { Violation } from "./properties.ts";
 import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts";
 
@@ -51,7 +52,9 @@ export interface ScheduleRunRequest {
 /** A run's warnings, tolerated failures and assumptions, which are reported with its verdict. */
 export interface VerdictCaveats {
   /** Warnings by subject. A search keeps the first for each subject. */
-  warnings: Record<string, string>;
+  warnings: Record<string, Warning>;
+  /** The properties that these warnings leave untested. */
+  untested?: { name: string; message: string }[];
   /**
    * Failures that are reported as not guaranteed instead of failing the run. With `needsExample`, the report adds the faults of the
    * shortest schedule that caused one.

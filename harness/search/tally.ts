@@ -4,6 +4,7 @@ import { uniqueFaultNames } from "../verdict/finding-key.ts";
 import { REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import { isNewViolation } from "../verdict/verdict.ts";
+import { type Warning, warning } from "../verdict/warnings.ts";
 import type { ScheduleRunResult } from "./observed.ts";
 import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY, type Violation } from "./properties.ts";
 
@@ -28,7 +29,7 @@ export class SearchResultAggregator {
   private readonly known = new Map<string, string>();
   private hasBeenCutShort = false;
   /** The warnings to report, keyed by what they are about. Only the first for each key is kept, because many schedules repeat them. */
-  private readonly warningsBySubject = new Map<string, string>();
+  private readonly warningsBySubject = new Map<string, Warning>();
   readonly masked = new Set<string>();
 
   /** The combinations of fault names injected in schedules that ran to completion. */
@@ -67,6 +68,7 @@ export class SearchResultAggregator {
     this.noteKnown(passedOver);
     for (const [subject, text] of Object.entries(remarks?.warnings ?? {}))
       if (!this.warningsBySubject.has(subject)) this.warningsBySubject.set(subject, text);
+    for (const { name, message } of remarks?.untested ?? []) this.markUntested(name, message);
     for (const field of remarks?.masked ?? []) this.masked.add(field);
     this.hasBeenCutShort ||= isCutShort === true;
     // A schedule that stopped at a violation, new or known, does not count as having run to completion.
@@ -158,14 +160,21 @@ export class SearchResultAggregator {
    * Lists the search's warnings, including processes that crashed after a fault.
    * @param areCrashesFindings true to omit the crashes, because they are already reported as findings
    */
-  warnings(areCrashesFindings = false): string[] {
+  warnings(areCrashesFindings = false): Warning[] {
     const assertsNothing = this.held.has(RUNS_TO_END_PROPERTY) && [...this.held.keys()].every(isBuiltInProperty);
     return [
       ...(assertsNothing
-        ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
+        ? [
+            warning(
+              "simulation: no assertions",
+              "The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it.",
+            ),
+          ]
         : []),
       ...this.warningsBySubject.values(),
-      ...(areCrashesFindings ? [] : [...this.crashes]).map((crash) => `After a fault, ${crash}`),
+      ...(areCrashesFindings ? [] : [...this.crashes]).map((crash) =>
+        warning("simulation: crash after a fault", `After a fault, ${crash}`),
+      ),
     ];
   }
 }

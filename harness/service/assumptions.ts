@@ -46,6 +46,8 @@ export const assumeHarmlessRepeat = (work: string): Assumption =>
     `a second ${work} is harmless${work.startsWith("delayed job ") ? " (an id that names the work, such as BullMQ's jobId, prevents it)" : ""}`,
   );
 
+export const assumeUntested = (route: string): Assumption => assume(`untested=${route}`, `${route} needs no test`);
+
 export const assumeFallback = (call: string): Assumption =>
   assume(`fallback=${call}`, `${call} replaces the refused call`);
 
@@ -81,6 +83,17 @@ export function requireDeclarations(plan: Pick<AppPlan, "assume">, assumptions: 
   const options = open.map(({ override }) => override).join(" ");
   const message = `The run passes only if ${clauses}. If that is true, add:\n  ${options}`;
   return [{ name: ASSUMPTIONS_PROPERTY, state: "not tested", message }];
+}
+
+/** The property that keeps a run from passing beside a warning that may hide harm. @param subject names the warning in `--assume` */
+export function requireHarmless(
+  plan: Pick<AppPlan, "assume">,
+  subject: string,
+): Extract<Property, { state: "not tested" }>[] {
+  const assumption = assumeHarmless(subject);
+  if (isDeclared(plan, assumption)) return [];
+  const message = `The warning about this may hide harm that the run could not judge. Fix its cause or, if it is harmless, add:\n  ${assumption.override}`;
+  return [{ name: subject, state: "not tested", message }];
 }
 
 const SAFE_HTTP_METHOD = /^(GET|HEAD|OPTIONS)$/;

@@ -7,6 +7,9 @@ const FOLLOWED_UP =
   "The search forces the race that would turn it into a violation. Without a search, its property is not tested.";
 const BLOCKS_FOR_ONE_LEASE =
   "The key blocks others for at most one lease, as a dead holder's does. Blocking for longer is a violation.";
+const NEEDS_DECLARATION = "It makes the run UNKNOWN, unless the user declares it harmless.";
+const JOBS_ARE_JUDGED = "Each job is still judged by its effects, and so is the recovery.";
+const MATCHES_SEQUENTIAL_RUN = "The rows, calls and statuses still had to equal those of a sequential run.";
 const WRONG_RETURN_VALUE = "Only a return value is wrong. Who held the key is judged from the command trace.";
 
 /** The warnings that a result stores as text, by kind. */
@@ -32,6 +35,40 @@ export const WARNING_KINDS = {
     "It is a guess from other source files. The result names the client that was tested.",
   "lock: error in a check": "The check's property is not tested, so the run is UNKNOWN.",
   "lock: findings": "It repeats findings that LOCK_FINDING_WARNINGS lists.",
+
+  "app: fault not injected": "Its trial is repeated, or makes the run UNKNOWN.",
+  "app: expired lock": NEEDS_DECLARATION,
+  "app: stopped timer": NEEDS_DECLARATION,
+  "app: unguarded release": "It makes the run UNKNOWN if pauses were tested, unless the user declares it harmless.",
+  "app: waiting jobs": NEEDS_DECLARATION,
+  "app: wrong session": NEEDS_DECLARATION,
+  "app: unrecognized lock": JOBS_ARE_JUDGED,
+  "app: interrupted job": JOBS_ARE_JUDGED,
+  "app: restarted worker": JOBS_ARE_JUDGED,
+  "app: from a worker": JOBS_ARE_JUDGED,
+  "app: growth": "It is a cost. A worker that it stops fails the recovery or crashes, and both are violations.",
+  "app: shorter calendar": "It names the last tick that was tested. Every calendar test ends somewhere.",
+
+  "scenario: repeated token": NEEDS_DECLARATION,
+  "scenario: success without effect":
+    "It makes the run UNKNOWN, unless its body has an error, or the user declares it harmless.",
+  "scenario: observe gets 404": NEEDS_DECLARATION,
+  "scenario: rejected request": "The client was told, and the data had to equal that of a run without this request.",
+  "scenario: rejected key": MATCHES_SEQUENTIAL_RUN,
+  "scenario: other response bodies": MATCHES_SEQUENTIAL_RUN,
+  "scenario: double success": "The data is right, both responses are equal, and the route only sets a state.",
+  "scenario: fails alone": "An action that never succeeds makes the run UNKNOWN.",
+  "scenario: unused ignore entry": "It excludes nothing, so more is compared than the user asked for.",
+  "scenario: timer": "Repeating the run showed that no action causes the change.",
+  "scenario: adapted to the tests": "It concerns how the requests were recorded. Each is then tested in full.",
+  "scenario: not retried": ONLY_BESIDE_A_FAILURE,
+
+  "simulation: unfinished": ONLY_BESIDE_A_FAILURE,
+  "simulation: advice": "It explains a property that is not tested, so the run is UNKNOWN.",
+  "simulation: few schedules": "A pass needs each fault at each kind of command, however slow the machine is.",
+  "simulation: no assertions": "A simulation that neither starts a process nor asserts anything is UNKNOWN.",
+  "simulation: crash after a fault": "The process is restarted, and every property is still judged.",
+  "simulation: leak": "Its fault is repeated until a pool would be empty. A key without its TTL makes the run UNKNOWN.",
 
   "matrix: lock not installed": "Its cells show as not run, and the user did not name the lock.",
   "matrix: one shard": "The user asked for this part.",

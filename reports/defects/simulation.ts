@@ -1,6 +1,6 @@
 // The defects of simulations, scenarios and `harness app --virtual`.
 
-import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
+import { ATOMIC, CLAIMED_ONCE, IDEMPOTENT, MISSED_TICKS, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
 import { titleJobHarm } from "../../harness/jobs/findings.ts";
 import { listDefaultFaultsImplementedBy } from "../../harness/jobs/situations.ts";
@@ -38,7 +38,10 @@ function describeCounterexample(counterexample: SimulationCounterexample, result
   const named = located.findLast(({ text }) => summary.includes(text.split(" → ")[0]!));
   const thrown = timeline.findLast(({ stack, place }) => stack && isUserCode(place));
   // A job's last step, such as an unlock, says nothing about what the job repeated.
-  const last = property === IDEMPOTENT ? undefined : located.at(-1);
+  const last =
+    property === IDEMPOTENT || property === CLAIMED_ONCE || counterexample.kind === MISSED_TICKS
+      ? undefined
+      : located.at(-1);
   const harm = result.isApp && !result.isWarm ? titleHarm(counterexample) : undefined;
   return {
     title: result.isApp ? (harm ?? summary) : `"${property}" is violated`,
@@ -89,8 +92,8 @@ function describeTrigger(counterexample: SimulationCounterexample, isApp = false
     timeline.filter(({ kind, fault }) => fault || kind === "fault").length >= steps.length &&
     faults.every(({ times }) => !times);
   function describeSituation(): string | false {
-    // The messages of these two properties name their situation, such as a redelivery or a provider's error.
-    if (property === ATOMIC || property === IDEMPOTENT) return false;
+    // The messages of these findings name their situation, such as a redelivery or a provider's error.
+    if (property === ATOMIC || property === IDEMPOTENT || counterexample.kind === MISSED_TICKS) return false;
     if (trial?.[1] === "overtaken") return "No fault is needed, only a fast worker.";
     if (isApp && trial?.[1]?.includes("jobs")) return "No fault is needed, only two jobs.";
     // In a race condition, a delay only makes two requests interleave in a certain way.

@@ -38,6 +38,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const jobs = ["--bullmq", "mail", "--job-options", '{"attempts":3,"backoff":600000}', "--effect", "sent (\\S+)"];
     const { result } = await app(...jobs, "--faults", "none", ...worker);
     expect(result.warnings).toContainEqual(expect.stringContaining("jobs remained in bull:mail:delayed"));
+    expect(result.properties).toContainEqual(expect.objectContaining({ name: "waiting jobs", state: "not tested" }));
   });
 
   test("runs a pnpm workspace package in its own folder, both in the simulation and in a replay on real processes", async () => {

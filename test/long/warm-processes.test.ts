@@ -171,13 +171,16 @@ describe("harness app --tests", () => {
     expect([later.counterexample.kind, later.known[0].outcome]).toEqual(["POST /extend", "occurred"]);
   });
 
-  test("passes if a quarter of the routes could not be tested, and is UNKNOWN if more could not", async () => {
+  test("a route that could not be tested makes the run UNKNOWN, unless it is declared", async () => {
     const { run } = makeService();
     const flags = [...TESTS, ...FIXED, "--env", "UPLOAD_BYTES=100000000"];
+    const undeclared = await run(...flags);
+    expect([undeclared.exitCode, undeclared.said]).toEqual([2, expect.stringContaining("untested=POST /upload")]);
+    flags.push("--assume", "untested=POST /upload");
     const one = await run(...flags);
     expect([one.exitCode, listGrades(one)]).toEqual([0, expect.arrayContaining(["POST /upload: left out"])]);
     const two = await run(...flags, "--env", "MORE=remembered");
-    expect([two.exitCode, two.said]).toEqual([2, expect.stringContaining("2 of 5 routes")]);
+    expect([two.exitCode, two.said]).toEqual([2, expect.stringContaining("1 of 5 routes")]);
   });
 
   test("rejects a test command that sends no request, without blaming test files that did not run", async () => {

@@ -24,6 +24,8 @@ export interface UnsupportedOptionGroup {
    * other modes.
    */
   mayBeConfigured?: true;
+  /** The values that are accepted all the same. */
+  accepts?: RegExp;
 }
 
 /** The requirements that a mode of `harness app` can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
@@ -96,7 +98,13 @@ const ONLY_FOR_OUTAGES: UnsupportedOptionGroup = {
 };
 const ONLY_FOR_GENERATED_JOBS: UnsupportedOptionGroup = {
   ...JOB_ONLY_OPTIONS,
-  options: ["data", "jobs", "rate", "assume"],
+  options: ["data", "jobs", "rate"],
+  mayBeConfigured: true,
+};
+const ONLY_FACTS_ABOUT_JOBS: UnsupportedOptionGroup = {
+  options: ["assume"],
+  reason: "takes only harmless=… and untested=ROUTE with --scenario or --tests",
+  accepts: /^(harmless|untested)=/,
   mayBeConfigured: true,
 };
 const ONLY_FOR_SIMULATIONS: UnsupportedOptionGroup = {
@@ -143,7 +151,14 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     work: "actions",
     isVirtual: false,
     summary: "Race conditions between requests, in any language",
-    refuses: [JOB_ONLY_OPTIONS, ONLY_FOR_GENERATED_JOBS, NOT_ON_WARM_PROCESSES, ONLY_FOR_OUTAGES, ONLY_FOR_SIMULATIONS],
+    refuses: [
+      JOB_ONLY_OPTIONS,
+      ONLY_FOR_GENERATED_JOBS,
+      ONLY_FACTS_ABOUT_JOBS,
+      NOT_ON_WARM_PROCESSES,
+      ONLY_FOR_OUTAGES,
+      ONLY_FOR_SIMULATIONS,
+    ],
     needs: [],
     defaults: { workers: "2" },
     faults: [...findFaultsWith(listScenarioFaults("warm")), "redeliver"],
@@ -157,6 +172,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [
       JOB_ONLY_OPTIONS,
       ONLY_FOR_GENERATED_JOBS,
+      ONLY_FACTS_ABOUT_JOBS,
       NOT_IN_VIRTUAL_TIME,
       ONLY_FOR_REAL_PROCESSES,
       ONLY_FOR_OUTAGES,
@@ -190,7 +206,7 @@ export const REUSED_PROCESSES_MODE: AppRunMode = findMode("actions", false);
 export const toggleVirtualTimeMode = ({ work, isVirtual }: AppRunMode): AppRunMode => findMode(work, !isVirtual);
 
 export const modeRejectsOption = (mode: AppRunMode, key: AppOptionKey): boolean =>
-  mode.refuses.some(({ options }) => options.includes(key));
+  mode.refuses.some(({ options, accepts }) => options.includes(key) && !accepts);
 
 /** Describes the flags that select a mode of `harness app`, such as `--virtual with --scenario`. */
 export function describeFlagsSelectingMode(mode: AppRunMode): string {

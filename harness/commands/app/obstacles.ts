@@ -44,7 +44,8 @@ export function listRejectedOptionsOfGroup(
   return rule.options.flatMap((key) => {
     const [texts, harmless, flag] = [given[key] ?? [], ALWAYS_ACCEPTED_OPTION_VALUES[key], `--${flagName(key)}`];
     const isOff = texts.length === 0 || texts.join() === harmless || (key === "http" && !appOptions.http.read(texts));
-    if (isOff || (rule.mayBeConfigured && configured.includes(key))) return [];
+    const isAccepted = texts.every((text) => rule.accepts?.test(text));
+    if (isOff || isAccepted || (rule.mayBeConfigured && configured.includes(key))) return [];
     const what = harmless === undefined ? flag : `${flag} ${texts.join(" ")}`;
     return { problem: `${what} ${rule.reason}.`, remedy: `leave out ${flag}`, code: rule.code ?? "IMPOSSIBLE", flag };
   });

@@ -20,6 +20,7 @@ import type { FaultSchedule } from "../../search/strategy.ts";
 import { JOB_PAIR_SCENARIO } from "../../service/scenario/trial.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
+import { warning } from "../../verdict/warnings.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { discardRunButKeepOutput } from "./output.ts";
@@ -86,7 +87,10 @@ export async function searchOnReusedProcesses(
     await search.run();
     const { result } = search;
     result.leftOut.push(...(source.leftOut ?? []));
-    if (source instanceof RecordedRequestSource) result.warnings.push(...source.adaptations.assumptions);
+    if (source instanceof RecordedRequestSource)
+      result.warnings.push(
+        ...source.adaptations.assumptions.map((text) => warning("scenario: adapted to the tests", text)),
+      );
     return result;
   }
   try {

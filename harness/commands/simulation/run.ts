@@ -20,6 +20,7 @@ import type { ProcessOwner } from "../../simulation/process/simulation-process.t
 import { pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
+import { warning } from "../../verdict/warnings.ts";
 import type { CommandIo } from "../io.ts";
 import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
 import type { ResolvedCommandOptions } from "../request.ts";
@@ -115,7 +116,7 @@ export function recordSimulationRun(
     const tell = (text: string) => io.progress.note(text);
     const explored = await confirmStartupFailure(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
     if (advice && explored.properties.some(({ name, state }) => isBuiltInProperty(name) && state === "not tested"))
-      explored.warnings.push(advice);
+      explored.warnings.push(warning("simulation: advice", advice));
     explored.properties.push(...(request.untested ?? []));
     const isCutShort = explored.confirmed && !search.goesOn;
     return isCutShort ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
@@ -201,15 +202,25 @@ export function recordSearchOrReplay(
       ...violated,
       schedules: soFar.schedules,
       warnings: soFar.found
-        ? [`The search found a violation of "${soFar.found}", but ended before it could reproduce it.`]
+        ? [
+            warning(
+              "simulation: unfinished",
+              `The search found a violation of "${soFar.found}", but ended before it could reproduce it.`,
+            ),
+          ]
         : [],
     });
     const cutShort = (reason: string): SimulationResult => {
       const routes = soFar.listRoutes?.();
       const result = { ...unfinished(reason), ...(routes?.length && { routes }) };
       if (!result.isWarm || !stored.counterexample) return result;
-      const warning = `The search is incomplete, and its findings have not yet been reproduced on fresh processes. ${reason}`;
-      return { ...result, status: "failed", warnings: [warning], replay: stored.counterexample.replay };
+      const text = `The search is incomplete, and its findings have not yet been reproduced on fresh processes. ${reason}`;
+      return {
+        ...result,
+        status: "failed",
+        warnings: [warning("simulation: unfinished", text)],
+        replay: stored.counterexample.replay,
+      };
     };
     run.begin(cutShort, { updatesPage: Boolean(request.simulation.app?.warm) });
     const owner = { supervisor: await run.supervisor(), signal: io.signal };

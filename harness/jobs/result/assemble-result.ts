@@ -11,6 +11,7 @@ import { listAnswers, sentNs } from "../../service/record/events.ts";
 import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { chooseJobFix } from "../findings.ts";
 import { appliedEffects, interruptedNoJob, isMissing, isRepeated } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
@@ -23,7 +24,7 @@ import { findLibraryDefect } from "./library-defect.ts";
 import { listOpenQuestions } from "./open-questions.ts";
 import { locateEvidence } from "./source-lines.ts";
 import { faultOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings, warnOfExpiredLease, warnOfUnrecognizedLock } from "./warnings.ts";
+import { findWarnings } from "./warnings.ts";
 
 type RunMetaKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
@@ -66,26 +67,29 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
       ...locateEvidence(evidence, sources, plan),
     };
   });
-  const properties = [...verdict.properties, ...listOpenQuestions(plan, record, harms)].map((property): Property => {
-    if (property.state !== "violated") return property;
-    const own = findings.filter((finding) => finding.property === property.name);
-    const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
-    const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(findingTag))] };
-    return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
-  });
+  const locks = readLocks(plan, record.rounds);
+  const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
+  const { warnings, untested: doubts } = findWarnings(plan, record, hasLostLock ? [] : locks);
+  const properties = [...verdict.properties, ...listOpenQuestions(plan, record, harms), ...doubts].map(
+    (property): Property => {
+      if (property.state !== "violated") return property;
+      const own = findings.filter((finding) => finding.property === property.name);
+      const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
+      const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(findingTag))] };
+      return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
+    },
+  );
   const excused = groupBy(
     harms.filter(({ excuse }) => excuse),
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,
   );
   const trials = record.trials.map((trial) => makeTrialRow(trial, record, harms));
-  const locks = readLocks(plan, record.rounds);
   const jobs = countJobs(record);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const notTested = hasMovedClocks ? [FAKE_CLOCK_LIMITATION_NOTE] : listFaultsOutsideJobs(record);
   if (record.rounds.some(({ holds }) => holds.length > 0) && !properties.some(({ name }) => name === "ownership"))
     notTested.push(`ownership: ${MISSING_SITUATIONS.ownership}`);
-  const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
   const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejectedRequests(record.rounds[0]!) : [])];
   const reason =
@@ -117,10 +121,10 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
-      ...missed.map(({ name, target, error }) => toSentence(`The fault ${name} on ${target} ${error}`)),
-      ...warnOfExpiredLease(record.rounds, plan.assume),
-      ...warnOfUnrecognizedLock(record.rounds, plan.assume),
-      ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
+      ...missed.map(({ name, target, error }) =>
+        warning("app: fault not injected", toSentence(`The fault ${name} on ${target} ${error}`)),
+      ),
+      ...warnings,
     ],
   };
 }

@@ -1,33 +1,59 @@
 import { formatNanoseconds } from "../../core/words.ts";
+import { requireHarmless } from "../../service/assumptions.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import { listWorkerEvents } from "../../service/record/events.ts";
+import type { Property } from "../../verdict/property.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { UserAssumptions } from "../infer/guess.ts";
 import type { LockStats } from "../infer/locks.ts";
 import { readExpiredLeases } from "../record/ended-leases.ts";
-import type { RecordedTrial } from "../record/read-record.ts";
-import type { IndexedRound, ParsedRound } from "../record/read-round.ts";
+import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
+import type { IndexedRound } from "../record/read-round.ts";
 import { findAbortedJob, SLOW_SHUTDOWN_WARNING } from "./deploys.ts";
 
-/** Lists warnings about behaviour that caused no failure in this run, but could in production. */
+/** Lists the warnings of timed trials. Those that may hide harm also leave a property untested. */
 export function findWarnings(
-  rounds: readonly ParsedRound[],
-  trials: readonly RecordedTrial[],
+  plan: AppPlan,
+  { rounds, trials }: RunRecord,
   locks: readonly LockStats[],
-): string[] {
+): { warnings: Warning[]; untested: Property[] } {
   const events = rounds.flatMap((round) => round.events.filter(({ op }) => op === "worker"));
-  const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
+  const expired = warnOfExpiredLease(rounds, plan.assume).map((text) => warning("app: expired lock", text));
+  const stopped = warnOfStoppedPeriodicCommands(trials).map((text) => warning("app: stopped timer", text));
+  const unguarded = warnOfUnguardedRelease(locks).map((text) => warning("app: unguarded release", text));
+  const wasKilled = listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm);
+  const interruptions = [wasKilled && SLOW_SHUTDOWN_WARNING, findAbortedJob(trials)].flatMap((text) => text || []);
+  const ofWorkers = new Set(listWorkerEvents(events, "warning").map(({ detail }) => detail.text));
+  const doubts = [
+    expired.length > 0 && "expired lock",
+    stopped.length > 0 && "stopped timer",
+    // A pause finds a plain DEL, but cannot fall between a GET and its DEL. Without pauses, the user has excluded both.
+    unguarded.length > 0 && trials.some(({ fault }) => fault === "worker-stop") && "unguarded release",
+  ];
+  return {
+    warnings: [
+      ...expired,
+      ...warnOfUnrecognizedLock(rounds, plan.assume).map((text) => warning("app: unrecognized lock", text)),
+      ...stopped,
+      ...findLeaks(trials).map((text) => warning("app: growth", text)),
+      ...[...ofWorkers].map((text) => warning("app: from a worker", text)),
+      ...interruptions.map((text) => warning("app: interrupted job", text)),
+      ...unguarded,
+    ],
+    untested: doubts.flatMap((subject) => (subject ? requireHarmless(plan, subject) : [])),
+  };
+}
+
+function warnOfUnguardedRelease(locks: readonly LockStats[]): string[] {
+  const names = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
+  if (names.length === 0) return [];
   return [
-    ...warnOfStoppedPeriodicCommands(trials),
-    ...findLeaks(trials),
-    ...new Set(listWorkerEvents(events, "warning").map(({ detail }) => detail.text)),
-    listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) && SLOW_SHUTDOWN_WARNING,
-    findAbortedJob(trials) ?? false,
-    unguarded.length > 0 &&
-      `The program deletes the lock ${unguarded.join(", ")} without an atomic check of its token. If the lock expires first, even just after a GET, this deletes another worker's lock. Compare the token and delete the key in one script.`,
-  ].filter((warning) => typeof warning === "string");
+    `The program deletes the lock ${names.join(", ")} without an atomic check of its token. If the lock expires first, even just after a GET, this deletes another worker's lock. Compare the token and delete the key in one script.`,
+  ];
 }
 
 /** Warns of the first key that expired before its writer deleted it, but was not classified as a lock. */
-export function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
+function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
   return [
@@ -36,7 +62,7 @@ export function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: 
 }
 
 /** Warns of the first lock that expired while in use after the faults had ended. The fault-free run may simply have had no job that long. */
-export function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
+function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "aftermath");
   if (!ended) return [];
   return [

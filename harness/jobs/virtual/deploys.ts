@@ -4,6 +4,7 @@ import { Activity, type HeldLock } from "../../service/record/activity.ts";
 import { processOf } from "../../service/record/events.ts";
 import { listStops, type Stop } from "../../service/stops.ts";
 import type { Service } from "../../service/virtual/service.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { createLockOperationDetector } from "../infer/lock-traffic.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
@@ -29,9 +30,13 @@ export function trackJobsInterruptedByShutdown({ recorder, nameWorker, workers, 
   return () => {
     const unreleased = [...takenOver.filter(({ key }) => locks.isJobLock(key)), ...locks.heldLocks()];
     for (const stop of listStops(recorder.events)) {
-      if (stop.wasKilled) remarks.warnings.grace = SLOW_SHUTDOWN_WARNING;
+      if (stop.wasKilled) remarks.warnings.grace = warning("app: interrupted job", SLOW_SHUTDOWN_WARNING);
       const left = unreleased.find((lock) => processOf(lock) === processOf(stop) && lock.untilNs >= stop.endNs);
-      if (left) remarks.warnings.deploy ??= describeAbortedJob(stop, nameWorker(stop.worker), left.key);
+      if (left)
+        remarks.warnings.deploy ??= warning(
+          "app: interrupted job",
+          describeAbortedJob(stop, nameWorker(stop.worker), left.key),
+        );
     }
   };
 }

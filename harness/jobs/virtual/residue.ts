@@ -22,6 +22,9 @@ export const findLeaks = (baseline: Inventory, now: Inventory): Leak[] => [
   ...findAdvisoryLocks(baseline, now),
 ];
 
+/** A leaked key does its harm only to a later job with the same name, so repeating its fault shows nothing. */
+export const isKeyLeak = ({ subject }: Leak): boolean => subject.startsWith("key ");
+
 function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
   const lasting = new Set(
     baseline.keys.filter(({ expires }) => !expires).map(({ key }) => replaceIdsWithWildcards(key)),

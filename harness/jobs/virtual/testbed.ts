@@ -27,19 +27,20 @@ export interface Baseline {
   inventory: Inventory;
 }
 
-export function openQueueInspector({ place }: Service): QueueInspector {
-  const { switchboard, stage } = place.scene;
-  switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
+export function openQueueInspector(service: Service): QueueInspector {
   let admin: Redis | undefined;
   return inspectQueues(async () => {
-    admin ??= new Redis({
-      host: ADMIN_HOST,
-      enableReadyCheck: false,
-      disableClientInfo: true,
-      ...NO_MAINTENANCE_NOTICES,
-    }).on("error", () => {});
+    admin ??= connectToRedis(service);
     return [admin];
   });
+}
+
+/** Opens a connection of Holdfast's own, which no fault hits. */
+export function connectToRedis({ place }: Service): Redis {
+  const { switchboard, stage } = place.scene;
+  switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
+  const options = { host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true, ...NO_MAINTENANCE_NOTICES };
+  return new Redis(options).on("error", () => {});
 }
 
 /** Stops these workers as a deployment does, and waits until they are gone. */

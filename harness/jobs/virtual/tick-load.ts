@@ -1,16 +1,21 @@
 // Tests a cron job in virtual time over three scheduled runs (ticks): one without faults, one with faults, and one that checks recovery.
 
+import { MISSED_TICKS } from "../../contracts/app-scenario.ts";
+import { assumeHarmless, isDeclared } from "../../service/assumptions.ts";
 import { waitUntil } from "../../service/clock.ts";
 import { listWorkers } from "../../service/plan.ts";
 import { listEffects } from "../../service/record/events.ts";
 import type { Ticker } from "../../service/ticker.ts";
+import { findNextTick } from "../../service/timetable.ts";
 import { type Service, START_WITHIN_MS } from "../../service/virtual/service.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { maxJobDurationMs, verifyCronSchedule } from "../trial/verify-cron-schedule.ts";
 import { countConsecutiveCronRuns, listCronRunsAtSameClockTime, listWarmUpCronRuns } from "./calendar.ts";
 import { FAULT_WINDOW_MS, isFaultActive } from "./loads.ts";
+import { listNewNames, requireOwedEffects, selectStoredNames } from "./missed-ticks.ts";
 import { fastForwardUntil } from "./pass-time.ts";
 import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
 import {
@@ -27,6 +32,12 @@ const SCHEDULER_WAKE_UP_WINDOW_MS = 200;
 const WAIT_AFTER_EFFECT_MS = 500;
 /** The month-long cron test stops after this many executions. It checks under 500 runs, so more means that the program catches up on all skipped ones. */
 const MAX_CRON_EXECUTIONS = 2_000;
+
+/** The trials that test an outage of all schedulers: its control run, and the outage itself. */
+const BEFORE_OUTAGE = "ticks without an outage";
+const OUTAGE = "outage";
+/** An outage also lasts until the stopped workers' locks have expired. A job that ticks more often than `most` in that time gets none. */
+const OUTAGE_TICKS = { least: 3, most: 15 };
 
 export class CronWorkload {
   private readonly service: Service;
@@ -63,13 +74,61 @@ export class CronWorkload {
       service.place.scene.schedules = [
         ...listDstSchedules(plan, ticker.timetable),
         ...(this.isCalendarLonger() ? [{ trial: ["calendar"], faults: [] }] : []),
+        ...(this.canMissTicks() ? [{ trial: [BEFORE_OUTAGE], faults: [] }] : []),
         ...listCronFaults(service, ticker.next.gapMs),
       ];
   }
 
   /** Simulates the cron runs under test, which come after the first, fault-free run and before the recovery check. */
   play(): Promise<void> {
-    return this.service.loadName === "calendar" ? this.playCalendar() : this.playFaults();
+    const { loadName } = this.service;
+    if (loadName === BEFORE_OUTAGE) return this.playWithoutOutage();
+    if (loadName === OUTAGE) return this.playOutage();
+    return loadName === "calendar" ? this.playCalendar() : this.playFaults();
+  }
+
+  /** Lists the ticks that an outage from now on would skip. */
+  private listOutageTicks(): number[] {
+    const { timetable, next } = this.ticker;
+    const lastsMs = NO_PROGRESS_TIMEOUT_MS + (this.service.plan.startWithinMs ?? START_WITHIN_MS);
+    const ticks = [next.wallMs];
+    const isLongEnough = () => ticks.length >= OUTAGE_TICKS.least && ticks.at(-1)! >= next.wallMs + lastsMs;
+    while (!isLongEnough() && ticks.length <= OUTAGE_TICKS.most) ticks.push(findNextTick(timetable, ticks.at(-1)!));
+    return ticks;
+  }
+
+  private canMissTicks(): boolean {
+    const { plan } = this.service;
+    if (plan.guarantee === "at-most-once" || isDeclared(plan, assumeHarmless(MISSED_TICKS))) return false;
+    return this.isCalendarLonger() && this.listOutageTicks().length <= OUTAGE_TICKS.most;
+  }
+
+  private async passTicks(count: number): Promise<void> {
+    for (let left = count; left > 0; left--) await this.passUntil(this.ticker.next.dueNs);
+    await this.passUntil(this.ticker.next.opensNs - msToNs(1));
+    await this.service.effects.caughtUp();
+  }
+
+  /** The control run. If its effects have new names, it asks for the outage, and passes them on. */
+  private async playWithoutOutage(): Promise<void> {
+    const { service } = this;
+    await this.passTicks(0);
+    const sinceNs = service.recorder.now();
+    await this.passTicks(this.listOutageTicks().length);
+    const names = listNewNames(service, sinceNs);
+    if (names.length > 0) service.place.scene.schedules = [{ trial: [OUTAGE, ...names], faults: [] }];
+  }
+
+  private async playOutage(): Promise<void> {
+    const { service, ticker } = this;
+    await this.passTicks(0);
+    const owed = await selectStoredNames(service, service.place.scene.order.schedule.trial!.slice(1));
+    if (owed.length === 0) return await this.passTicks(1);
+    const missed = this.listOutageTicks();
+    await this.skipTo(findNextTick(ticker.timetable, missed.at(-1)!), "for an outage");
+    // A job with a limit on each run needs as many ticks to catch up as it has missed.
+    await this.passTicks(missed.length + 1);
+    requireOwedEffects(service, owed, missed.length);
   }
 
   /** Whether simulating a whole month would cover more cron runs than an ordinary test does. For a monthly job it would not. */
@@ -89,7 +148,10 @@ export class CronWorkload {
       // Stop if a cron run was missed. Skipping ahead could hide that, because the program may then catch up.
       if (!this.isIdle()) return;
       if (listEffects(this.service.recorder.events).length > MAX_CRON_EXECUTIONS) {
-        this.service.place.scene.remarks.warnings.calendar = `The program catches up on every skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
+        this.service.place.scene.remarks.warnings.calendar = warning(
+          "app: shorter calendar",
+          `The program catches up on every skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`,
+        );
         return;
       }
       await this.skipTo(tickMs);
@@ -98,7 +160,7 @@ export class CronWorkload {
   }
 
   /** Skips ahead to a later cron run, since a month can have millions. The workers are stopped meanwhile, as paused ones might replay every missed run. */
-  private async skipTo(tickMs: number): Promise<void> {
+  private async skipTo(tickMs: number, why = "so that ticks can be skipped"): Promise<void> {
     const { service, ticker } = this;
     const { plan, recorder } = service;
     const [startMs, ...warmUp] = listWarmUpCronRuns(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
@@ -109,7 +171,7 @@ export class CronWorkload {
     ticker.omitUntil(tickMs);
     const { dueNs } = ticker.next;
     const passUntilWall = (wallMs: number) => this.passUntil(dueNs - msToNs(tickMs - wallMs));
-    await stopWorkers(service, listWorkers(plan), "so that ticks can be skipped");
+    await stopWorkers(service, listWorkers(plan), why);
     // Start the workers exactly at a due time, so that a `setInterval` in the program lines up with the expected schedule.
     await passUntilWall(startMs! + 1);
     startWorkers(service);

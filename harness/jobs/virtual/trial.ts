@@ -13,6 +13,7 @@ import { Ticker } from "../../service/ticker.ts";
 import { takeInventory } from "../../service/virtual/inventory.ts";
 import { Service, START_WITHIN_MS } from "../../service/virtual/service.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { learnJobNames } from "../infer/job-names.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { isMissing, lacksEffect } from "../judge/guarantee.ts";
@@ -25,7 +26,7 @@ import { trackJobsInterruptedByShutdown } from "./deploys.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listWorkloads, runWorkload } from "./loads.ts";
 import { listSingleWorkerWorkload, runSingleWorker, SINGLE_WORKER_WORKLOAD } from "./ordinary-events.ts";
-import { describeLeaks, findLeaks, type Leak } from "./residue.ts";
+import { describeLeaks, findLeaks, isKeyLeak, type Leak } from "./residue.ts";
 import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openQueueInspector } from "./testbed.ts";
 import { CronWorkload } from "./tick-load.ts";
 import { createUnconsumedQueueCheck } from "./untaken-jobs.ts";
@@ -91,6 +92,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   if (place.scene.isOver || outcome !== "well") return;
   const lasting = await confirmLeaks(service, baseline, left);
   place.scene.residue = lasting.length > 0 ? describeLeaks(lasting) : undefined;
+  if (lasting.some(isKeyLeak)) service.doubt("key without a TTL");
 }
 
 /** Keeps only the suspected leaks that are still present and unused after a further wait. */
@@ -167,8 +169,13 @@ async function runBaseline(
   service.paceMs = Math.max(measurePaceMs(), clock.nowMs() - acceptedMs);
   const names = learnJobNames(plan, recorder.events);
   const [later] = createsOwnJobs(service) ? [] : await stored.noteAllDone();
-  if (later !== undefined)
-    service.place.scene.remarks.warnings.later = `Even without faults, jobs remained in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
+  if (later !== undefined) {
+    service.doubt("waiting jobs");
+    service.place.scene.remarks.warnings.later = warning(
+      "app: waiting jobs",
+      `Even without faults, jobs remained in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`,
+    );
+  }
   return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };
 }
 

@@ -8,6 +8,7 @@ import { listAnswers, listEffects, listMarks } from "../../service/record/events
 import { describeStrays } from "../../service/virtual/inventory.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { coversFinding } from "../../verdict/finding-key.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure, JobRecord, Trial } from "../judge/record.ts";
@@ -206,8 +207,10 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
       scene.remarks.limits.push({ property: harm.property, message, needsExample: harm.excuse === "guarantee" });
   }
   if (service.wasStartStruck && harms.some(({ property }) => property === "no crash"))
-    scene.remarks.warnings.start =
-      "A process crashed when a fault hit it during start-up, and was restarted. This does not fail the run.";
+    scene.remarks.warnings.start = warning(
+      "app: restarted worker",
+      "A process crashed when a fault hit it during start-up, and was restarted. This does not fail the run.",
+    );
   const violate = (property: string, kind: Failure["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
     scene.violateUnlessKnown({
@@ -223,7 +226,10 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
   // Count only 5xx and missing responses as errors. A 4xx may be due to a rate limit or a missing header.
   const hasErrors = refusals.some(({ detail }) => detail.status === 0 || detail.status >= 500);
   const strays = describeStrays(scene);
-  for (const [name, text] of Object.entries(strays)) scene.remarks.warnings[`stray ${name}`] = text;
+  for (const [name, text] of Object.entries(strays)) {
+    scene.remarks.warnings[`stray ${name}`] = warning("app: wrong session", text);
+    service.doubt("statement on the wrong connection");
+  }
   const stray = strays.unlock;
   const isLockedOut = stray !== undefined && hasErrors && !wasStruck && !service.loadName;
   if (isLockedOut) {

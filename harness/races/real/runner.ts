@@ -93,8 +93,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   }
 
   get subject(): ScenariosUnderTest {
-    const { guarantee, recoverWithinMs } = this.options.plan;
-    return { outlines: this.source.outlines, guarantee, recoverWithinMs };
+    const { guarantee, recoverWithinMs, assume } = this.options.plan;
+    return { outlines: this.source.outlines, guarantee, recoverWithinMs, assume };
   }
 
   get canKill(): boolean {

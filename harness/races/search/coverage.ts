@@ -42,6 +42,9 @@ const NONDETERMINISM_HINT =
 const JOB_WITHOUT_EFFECT_MESSAGE =
   "After the data was restored, the job had no visible effect. The worker may remember finished jobs in memory, in a file or in another database.";
 
+export const CHANGES_ONLY_UNCOMPARED_DATA =
+  "The request changes only data that is not compared, such as keys with a TTL, times or tokens.";
+
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
   private readonly reasons = new Map<Profiler, Map<string, string>>();
@@ -121,7 +124,7 @@ export class Coverage {
       const reason = outline.isJob
         ? JOB_WITHOUT_EFFECT_MESSAGE
         : outline.recorded
-          ? "The request changes only data that is not compared, such as keys with a TTL, times or tokens."
+          ? CHANGES_ONLY_UNCOMPARED_DATA
           : `No action of the scenario "${outline.name}" changes a row, calls a stub or changes what observe() reads, so nothing was tested. ${next}`;
       this.leaveOut(profiler, action, reason);
     }

@@ -1,4 +1,5 @@
 // Collects the findings of a search: skips known ones, merges duplicates and confirms the rest.
+
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
@@ -7,6 +8,7 @@ import type { MatchedKnownFinding } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
 import { formatTestCaseName, PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { coversFinding, type FindingKey, pickFindingKey, uniqueFaultNames } from "../../verdict/finding-key.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { listChangedFields } from "../judge/harm.ts";
 import {
   affectsOtherTables,
@@ -54,7 +56,7 @@ const involveSameAction = (one: ViolationOccurrence, other: ViolationOccurrence)
 
 export class Findings {
   readonly passedOver = new Map<FindingKey, MatchedKnownFinding & Pick<Violation, "rank">>();
-  readonly warnings: string[] = [];
+  readonly warnings: Warning[] = [];
   private found: Finding[] = [];
   private readonly seenOnce: Violation[] = [];
   /** Violations that disappeared once the service was given time to recover. */
@@ -194,7 +196,10 @@ export class Findings {
   private noteUnrepeated(profiler: Profiler, { ruling }: JudgedRun, violation: Violation): void {
     if (profiler.runner.warm && ruling && profiler.isCausedByTimer(ruling))
       this.warnings.push(
-        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, but repeating that run did not (${violation.kind}). No action writes that data, so Holdfast attributed the change to a background timer.`,
+        warning(
+          "scenario: timer",
+          `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, but repeating that run did not (${violation.kind}). No action writes that data, so Holdfast attributed the change to a background timer.`,
+        ),
       );
     else this.seenOnce.push(violation);
   }
@@ -265,7 +270,10 @@ export class Findings {
 
   private warnOfFreshProcesses({ message }: Error): void {
     this.warnings.push(
-      `A finding occurred ${REQUIRED_REPRODUCTIONS + 1} times, but could not be retried on fresh processes: ${message.split("\n", 1)[0]}`,
+      warning(
+        "scenario: not retried",
+        `A finding occurred ${REQUIRED_REPRODUCTIONS + 1} times, but could not be retried on fresh processes: ${message.split("\n", 1)[0]}`,
+      ),
     );
   }
 }

@@ -3,10 +3,13 @@
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { redactSecrets, redactSecretsIn } from "../../core/secrets.ts";
 import type { VerdictCaveats } from "../../search/observed.ts";
+import { requireHarmless } from "../../service/assumptions.ts";
 import { ANY_KEY, shareAnyResource, writesRows } from "../../service/data/access.ts";
+import { isFileTable } from "../../service/data/job-files.ts";
 import { formatStatus, isAccepted, isSuccess } from "../../service/data/outcome.ts";
 import { describeReusedKey } from "../../service/providers/idempotency-keys.ts";
 import { type ScenarioOutline, testsClientRetry } from "../../service/scenario/trial.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
 import { diffResponseBodies, isViolation } from "../judge/judge.ts";
 import { findDuplicateTokens, findTimestampFields } from "../judge/noise.ts";
@@ -24,7 +27,7 @@ function describeScenarioAndRoutes({ name, recorded }: ScenarioOutline, routes: 
 }
 
 export function collectWarnings(
-  { outline, idle }: Profiler,
+  { outline, idle, runner }: Profiler,
   { schedule: { trial }, run, ruling }: JudgedRun,
 ): VerdictCaveats {
   const remarks: VerdictCaveats = { warnings: {}, limits: [], assumptions: [], masked: [] };
@@ -33,8 +36,12 @@ export function collectWarnings(
   const { answers, probe } = run.outcome!;
   const played = trial.actions.toSorted().join(" and ");
   const routes = [...new Set(answers.flatMap(({ route }) => route ?? []))].sort();
-  const warn = (subject: string, text: string) => {
-    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${describeScenarioAndRoutes(outline, routes)}`.trim();
+  const locate = (text: string) => `${text} ${describeScenarioAndRoutes(outline, routes)}`.trim();
+  const warn = (subject: string, text: Warning) => {
+    remarks.warnings[`${outline.name} ${subject}`] = text;
+  };
+  const doubt = (subject: string) => {
+    remarks.untested = [...(remarks.untested ?? []), ...requireHarmless(runner.subject, subject)];
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.`, needsExample: true });
@@ -48,66 +55,107 @@ export function collectWarnings(
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
   for (const endpoint of (!isViolation(ruling) && run.outcome!.reusedKeys) || [])
-    warn(`reuses a key of ${endpoint}`, describeReusedKey(endpoint));
-  if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
+    warn(`reuses a key of ${endpoint}`, warning("scenario: rejected key", locate(describeReusedKey(endpoint))));
+  if (run.deadlock && !isViolation(ruling))
+    warn(
+      `${played} deadlock`,
+      warning("scenario: rejected request", locate(`${played} ran concurrently. ${run.deadlock}`)),
+    );
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return redactSecretsIn(remarks);
   if (probe && probe.waitedMs > 0)
     noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
   const seeming = answers.filter(isSuccess);
-  if (testsClientRetry(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
+  if (testsClientRetry(trial) && equal.every(({ order }) => order.actions.length < seeming.length)) {
+    if (isAccepted(seeming[0]!)) doubt(`success of ${played} without an effect`);
     warn(
       `${played} failed`,
-      `After a fault, ${played} got ${seeming[0]!.status} and had no effect. Holdfast counted that response as an error, because its body or Location differs from that of a success.`,
+      warning(
+        "scenario: success without effect",
+        locate(
+          `After a fault, ${played} got ${seeming[0]!.status} and had no effect. Holdfast counted that response as an error, because its body or Location differs from that of a success.`,
+        ),
+      ),
     );
+  }
   const refused = answers.find((answer) => !answer.isBusy && nearest.order.answers?.includes(answer) === false);
   if (refused && !outline.recorded)
     warn(
       `${played} refused`,
-      `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. Holdfast assumed an optimistic-locking conflict.`,
+      warning(
+        "scenario: rejected request",
+        locate(
+          `When ${played} overlapped, ${refused.action} got ${refused.status} and had no effect. Holdfast assumed an optimistic-locking conflict.`,
+        ),
+      ),
     );
   const baselines = equal.map(({ baseline }) => baseline);
-  for (const field of findDuplicateTokens(run.outcome!, baselines, masks.noise))
+  for (const field of findDuplicateTokens(run.outcome!, baselines, masks.noise)) {
+    doubt(`repeated value in ${field}`);
     warn(
       `repeats ${field}`,
-      `${played} left the same value twice in ${field}, which never happens sequentially. If the value must be unique, like an invoice number, this is a race condition.`,
+      warning(
+        "scenario: repeated token",
+        locate(
+          `${played} left the same value twice in ${field}, which never happens sequentially. If the value must be unique, like an invoice number, this is a race condition.`,
+        ),
+      ),
     );
+  }
   const rejected = nearest.baseline.answers.find((answer) => !isAccepted(answer));
   if (outline.recorded && rejected && nearest.statuses.length > 0 && answers.every(isAccepted))
     warn(
       `${played} twice`,
-      `${outline.name}: two concurrent requests both succeeded, although sequentially one gets ${formatStatus(rejected)}. This is only a warning, because the data is correct and the route appears to just set a state.`,
+      warning(
+        "scenario: double success",
+        locate(
+          `${outline.name}: two concurrent requests both succeeded, although sequentially one gets ${formatStatus(rejected)}. This is only a warning, because the data is correct and the route appears to just set a state.`,
+        ),
+      ),
     );
   const bodies = diffResponseBodies(ruling);
   if (bodies.length > 0)
     warn(
       played,
-      `${played} overlapped, and left the right state. But their responses differ from those of ${describeSequentialOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
+      warning(
+        "scenario: other response bodies",
+        locate(
+          `${played} overlapped, and left the right state. But their responses differ from those of ${describeSequentialOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
+        ),
+      ),
     );
   return redactSecretsIn(remarks);
 }
 
-export function listScenarioWarnings(profiler: Profiler): string[] {
+export function listScenarioWarnings(profiler: Profiler): Warning[] {
   const { idle, profiles, outline } = profiler;
   const refused = outline.recorded ? [] : [...profiles.values()].filter(({ answer }) => !isSuccess(answer));
   return [
-    ...idle.refusals,
+    ...idle.refusals.map((text) => warning("scenario: fails alone", text)),
     ...refused.map(({ answer }) =>
-      redactSecrets(
-        `${describeFailure(answer)} ${describeScenarioAndRoutes(outline, answer.route ? [answer.route] : [])}`.trim(),
+      warning(
+        "scenario: fails alone",
+        redactSecrets(
+          `${describeFailure(answer)} ${describeScenarioAndRoutes(outline, answer.route ? [answer.route] : [])}`.trim(),
+        ),
       ),
     ),
     ...(listFailedReadStatuses(profiler).includes(404)
       ? [
-          `A request in the scenario's observe function always gets 404. Check its path. ${describeScenarioAndRoutes(outline, [])}`.trim(),
+          warning(
+            "scenario: observe gets 404",
+            `A request in the scenario's observe function always gets 404. Check its path. ${describeScenarioAndRoutes(outline, [])}`.trim(),
+          ),
         ]
       : []),
     ...outline.ignore
       .filter((entry) => !isIgnoreEntryUsed(entry, profiler))
-      .map(
-        (entry) =>
+      .map((entry) =>
+        warning(
+          "scenario: unused ignore entry",
           `The scenario's ignore list has "${entry}", which matches no table, column or host in this run. Check its spelling.`,
+        ),
       ),
   ];
 }
@@ -120,6 +168,7 @@ function isIgnoreEntryUsed(entry: string, { idle, outline, seenNames }: Profiler
   ];
   return (
     Object.hasOwn(tables, entry) ||
+    isFileTable(entry) ||
     (outline.ignoredCalls ?? []).includes(entry) ||
     outline.hosts.some((host) => host === entry || host.startsWith(`${entry}:`)) ||
     fields.some((field) => `${entry}.`.startsWith(`${field}.`))

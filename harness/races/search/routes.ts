@@ -4,9 +4,12 @@ import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
+import { assumeUntested, listUndeclared } from "../../service/assumptions.ts";
 import { writesUnignoredData } from "../../service/data/access.ts";
+import type { AppPlan } from "../../service/plan.ts";
 import { isRedelivered, type ScenarioOutline } from "../../service/scenario/trial.ts";
-import type { Coverage } from "./coverage.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
+import { CHANGES_ONLY_UNCOMPARED_DATA, type Coverage } from "./coverage.ts";
 import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
 import type { SearchTask } from "./schedules.ts";
@@ -77,16 +80,36 @@ export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): HttpRout
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => createUntestedRouteRow(name));
 
-/** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
-export function describeLowRouteCoverage(routes: readonly HttpRouteOutcome[]): string | undefined {
-  const leftOut = routes.filter(({ grade }) => grade === "left out").length;
+/**
+ * Explains why the untested routes keep the run from passing. Undefined if the user has declared each of them, or its control runs have
+ * shown that it changes nothing that could be compared.
+ */
+export function explainUntestedRoutes(
+  routes: readonly HttpRouteOutcome[],
+  plan: Pick<AppPlan, "assume">,
+): string | undefined {
   if (routes.length === 0) return "None of the tests' requests changed a row or called a stub.";
-  if (4 * leftOut <= routes.length) return undefined;
-  return `${leftOut} of ${routes.length} routes were not tested, which is more than a quarter. The table of routes says why.`;
+  if (routes.every(({ grade }) => grade === "left out")) return "No route was tested. The table of routes says why.";
+  const untested = routes.filter(
+    ({ grade, detail }) => grade === "left out" && detail !== CHANGES_ONLY_UNCOMPARED_DATA,
+  );
+  const open = listUndeclared(
+    plan,
+    untested.map(({ route }) => assumeUntested(route)),
+  );
+  if (open.length === 0) return undefined;
+  const count = `${open.length} of ${routes.length} routes ${open.length === 1 ? "was" : "were"} not tested`;
+  if (untested.some(({ isPending }) => isPending)) return `${count}.`;
+  return `${count}. The table of routes says why. To pass without them, add:\n  ${open.map(({ override }) => override).join(" ")}`;
 }
 
-export function warnOfServerErrors(routes: readonly HttpRouteOutcome[]): string[] {
+export function warnOfServerErrors(routes: readonly HttpRouteOutcome[]): Warning[] {
   const names = routes.filter(({ grade }) => grade === "only an error").map(({ route }) => route);
   if (names.length === 0) return [];
-  return [`One of two concurrent calls gets a 5xx response, but the data stays correct: ${names.join(", ")}.`];
+  return [
+    warning(
+      "scenario: rejected request",
+      `One of two concurrent calls gets a 5xx response, but the data stays correct: ${names.join(", ")}.`,
+    ),
+  ];
 }

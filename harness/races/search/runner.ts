@@ -32,7 +32,7 @@ export interface ScheduleRunOptions {
   repairWaitMs?: number | undefined;
 }
 
-export interface ScenariosUnderTest extends Pick<AppPlan, "guarantee" | "recoverWithinMs"> {
+export interface ScenariosUnderTest extends Pick<AppPlan, "guarantee" | "recoverWithinMs" | "assume"> {
   outlines: readonly ScenarioOutline[];
 }
 

@@ -15,13 +15,13 @@ import { runParallelWithOrderedResults } from "../../search/pool.ts";
 import type { Violation } from "../../search/properties.ts";
 import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import { SearchResultAggregator } from "../../search/tally.ts";
-import { ASSUMPTIONS_PROPERTY } from "../../service/assumptions.ts";
+import { ASSUMPTIONS_PROPERTY, requireHarmless } from "../../service/assumptions.ts";
 import { askForKeyRule } from "../../service/providers/idempotency-keys.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../../service/scenario/trial.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { coversFinding } from "../../verdict/finding-key.ts";
 import { shortenBackgroundWaits } from "./background-windows.ts";
-import { Coverage, formatActionNames, selectShardTasks } from "./coverage.ts";
+import { Coverage, formatActionNames, listFailedReadStatuses, selectShardTasks } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { isBeyondLock } from "./job-findings.ts";
@@ -37,7 +37,7 @@ import { isLikelyRace, sortByRaceLikelihood } from "./likely-races.ts";
 import { BaselineFailedError, FlakyRunError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
 import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./remarks.ts";
 import { RepairWaitQueue } from "./repair-waits.ts";
-import { describeLowRouteCoverage, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
+import { explainUntestedRoutes, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
 import { HangsPastLimitError, type Run, type ScenarioRunner } from "./runner.ts";
 import { listRaceAndFaultTests, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
 
@@ -398,8 +398,12 @@ export class ScenarioSearch {
         `The time limit was reached. ${suggestLongerSearchTime(pending.firstPass.size, spent)}`,
       );
     const routes = this.listRoutes();
-    const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeLowRouteCoverage(routes);
+    const tooFew =
+      routes && (routes.length > 0 || !this.options.shard) && explainUntestedRoutes(routes, this.runner.subject);
     if (tooFew) tally.markUntested("routes", tooFew);
+    if (this.profilers.some((profiler) => listFailedReadStatuses(profiler).includes(404)))
+      for (const { name, message } of requireHarmless(this.runner.subject, "404 in observe"))
+        tally.markUntested(name, message);
     for (const violation of findings.unconfirmed)
       tally.markUntested(violation.property, describeUnreproducedViolation(violation));
   }

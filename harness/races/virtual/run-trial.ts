@@ -20,7 +20,7 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
   const cwd = dirname(file);
   const scenarios = await loadScenarios(plan.scenario!, cwd, (path) => new Loader(host).start(path));
   const outlines = summarizeScenarios(scenarios);
-  scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
+  scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs, assume: plan.assume };
   const trial = parseTrial(scene.order.schedule.trial, outlines);
   const hints = (scene.order.hints ?? DEFAULT_RUN_SETTINGS) as SimulatedRunSettings;
   const testbed = new VirtualTestbed(sim, scene, plan, hints);

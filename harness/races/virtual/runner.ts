@@ -1,11 +1,13 @@
 // Runs a scenario's schedules in virtual time, on a pool of simulation processes.
+
 import { availableParallelism } from "node:os";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { ScheduleRunRequest } from "../../search/observed.ts";
+import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
 import type { EventBudget, FaultSchedule } from "../../search/strategy.ts";
 import type { Outcome } from "../../service/data/outcome.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS, type TestRunSettings } from "../../service/scenario/testbed.ts";
-import { type Schedule, serializeTrial } from "../../service/scenario/trial.ts";
+import { PAUSE, type ScenarioTrial, type Schedule, serializeTrial } from "../../service/scenario/trial.ts";
 import type { SimulationProcess } from "../../simulation/explore/virtual-process.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
 import { formatDuration } from "../judge/times.ts";
@@ -73,7 +75,7 @@ export class VirtualRunner implements ScenarioRunner {
       hints: { ...hints, variant } satisfies SimulatedRunSettings,
       keeps: ["idle", "profiling", "interleaved"].includes(trial.mode) ? "commands" : undefined,
     };
-    const run = await (isForReport ? show(order) : this.runInPool(order));
+    const run = failCrashInRace(await (isForReport ? show(order) : this.runInPool(order)), trial);
     if (run.violation?.property === NO_BUSY_LOOP) stored.budget = budget;
     if (run.hasWaitedForStart) stored.waitsForStarts = true;
     if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
@@ -97,4 +99,12 @@ export class VirtualRunner implements ScenarioRunner {
     this.spentMs += run.cpuMs;
     return run;
   }
+}
+
+/** A pause only makes two requests interleave, as they can without any fault. A crash after one is therefore a violation. */
+function failCrashInRace(run: VirtualRun, { actions }: ScenarioTrial): VirtualRun {
+  const [crash] = run.crashes;
+  if (!crash || run.violation || actions.length < 2 || run.struck.some(({ name }) => name !== PAUSE)) return run;
+  const message = `When ${actions.join(" and ")} overlapped, ${crash}`;
+  return { ...run, crashes: [], violation: { property: NO_CRASH_PROPERTY, message, atMs: run.endMs } };
 }

@@ -1,4 +1,4 @@
-import pg from "pg";
+import type pg from "pg";
 import type { Sim } from "../../contracts/simulation.ts";
 import { beginRowPause, endRowPause, isPausedAtRow, prepareRowPause } from "../../postgres/row-pause.ts";
 import { SHORT_FAULT_MS } from "../../search/strategy.ts";
@@ -20,15 +20,14 @@ import {
   type TimedAction,
 } from "../../service/scenario/testbed.ts";
 import { quotedLines } from "../../service/shell.ts";
+import { withDatabase } from "../../service/virtual/database.ts";
 import { Service, START_WITHIN_MS } from "../../service/virtual/service.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import { fetchFrom } from "../../simulation/scene/sim.ts";
-import { TEST } from "../../simulation/scene/traffic.ts";
 
 /** The fake host name for Holdfast's own PostgreSQL queries in a simulation, which keeps them out of the report's timeline. */
-const POSTGRES_ADMIN_HOST = "holdfast-rows";
 /** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
 const ASSUME_IDLE_AFTER_MS = 6_000;
 /** Extra time when waiting for a request's background work, because simulated network delays make it vary from the measured duration. */
@@ -206,13 +205,7 @@ export class VirtualTestbed implements Testbed {
   }
 
   /** Runs `work` with an admin connection to PostgreSQL. Resolves with undefined if the run has no PostgreSQL. */
-  async withDatabase<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
-    const { stage, switchboard } = this.scene;
-    const { postgres } = stage;
-    if (!postgres) return undefined;
-    switchboard.services.set(POSTGRES_ADMIN_HOST, (wire) => postgres.accept(wire, TEST, 0));
-    const client = new pg.Client({ host: POSTGRES_ADMIN_HOST, ssl: false }).on("error", () => {});
-    await client.connect();
-    return await work(client).finally(() => client.end());
+  withDatabase<Result>(work: (client: pg.Client) => Promise<Result>): Promise<Result | undefined> {
+    return withDatabase(this.scene, work);
   }
 }

@@ -1,5 +1,7 @@
 // Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one format.
+
 import type { Limit, Property } from "../../verdict/property.ts";
+import { warning } from "../../verdict/warnings.ts";
 import type { AppResult } from "../app-schema.ts";
 import { findingTag, type ShownFinding } from "../causes.ts";
 import type { ConvergeResult } from "../converge-schema.ts";
@@ -32,7 +34,7 @@ function makeTable(result: Result): Table {
       return {
         properties: lockRows(result),
         limits: [...limits, ...leaseLimits(result)],
-        warnings: [...warnings, ...unconfirmedMistakes(result)],
+        warnings: [...warnings, ...unconfirmedMistakes(result).map((text) => warning("lock: findings", text))],
       };
     case "explore": {
       const tested = { schedules: result.tried.schedules };

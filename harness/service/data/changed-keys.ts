@@ -38,7 +38,7 @@ export async function readChangedKeys(
   return tables;
 }
 
-async function readValue(redis: Redis, key: Buffer): Promise<unknown> {
+export async function readValue(redis: Redis, key: Buffer): Promise<unknown> {
   const parseAll = (texts: readonly string[]) => texts.map((text) => parseBody(text));
   switch (await redis.type(key)) {
     case "string":

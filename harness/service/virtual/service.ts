@@ -13,6 +13,8 @@ import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
 import { listVariables, spawn } from "../../simulation/scene/sim.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
+import { warning } from "../../verdict/warnings.ts";
+import { requireHarmless } from "../assumptions.ts";
 import { type Clock, waitUntil } from "../clock.ts";
 import type { Database } from "../effect-lists.ts";
 import { type EffectObserver, watchEffects } from "../effects.ts";
@@ -113,6 +115,12 @@ export class Service {
     return true;
   }
 
+  /** Keeps the run from passing, unless the user has declared this subject of a warning harmless. */
+  doubt(subject: string): void {
+    const { remarks } = this.place.scene;
+    remarks.untested = [...(remarks.untested ?? []), ...requireHarmless(this.plan, subject)];
+  }
+
   readonly nameWorker = (worker: number): string => this.workers[worker - 1]?.name ?? "a process";
 
   /** True if the producer sends requests to the workers, and does not write to Redis. */
@@ -202,7 +210,7 @@ export class Service {
       // A real run starts every worker again. One that ends without any work would start forever in a virtual day.
       if (code !== 0 || actor.wasSignalled || this.activity.workedNs() <= startedNs) return;
       actor.restartSoon();
-      this.place.scene.remarks.warnings.restart = RESTARTED;
+      this.place.scene.remarks.warnings.restart = warning("app: restarted worker", RESTARTED);
     };
     return actor;
   }

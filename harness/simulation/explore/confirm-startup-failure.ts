@@ -1,11 +1,13 @@
 // A program that fails without any fault may have hit a bug in the simulation of Node or of a server. Starting the program once as a
 // real process shows whether the program or the simulation is at fault.
+
 import { relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY } from "../../search/properties.ts";
+import { warning } from "../../verdict/warnings.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { StartupCheck } from "../real/startup-check.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -53,7 +55,8 @@ export async function confirmStartupFailure(
   const { works, gap }: Answer = crashMs > LATEST_CRASH_MS ? {} : await checkOnRealProcesses(question, describe);
   const crash = place ? `${message} (${relative(question.cwd, place)})` : message;
   if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, describeRefusal(gap), crash) };
-  if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
+  if (works === undefined)
+    return { ...explored, warnings: [...explored.warnings, warning("simulation: unfinished", NOT_TRIED)] };
   if (works) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, SIMULATOR_BUG_MESSAGE, crash) };
   question.tell("The program also fails as a real process. (For this check, its file writes were kept in memory.)");
   return explored;

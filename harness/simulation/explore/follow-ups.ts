@@ -96,6 +96,12 @@ export class FollowUps {
     if (this.drawn.has(schedule)) this.left -= 1;
     const isSound = !run.violation && !run.passedOver && run.gap === undefined;
     if (schedule.trial && schedule.faults.length === 0 && isSound) this.aimAtLoad(schedule, run.commands);
+    // A control run may ask for the schedule that it is the control of.
+    const asked = schedule.trial && this.drawn.has(schedule) && isSound ? (run.schedules ?? []) : [];
+    this.add(
+      this.urgent,
+      asked.map((next) => ({ ...next, seed: schedule.seed })),
+    );
     for (const subject of Object.keys(run.residue ?? {}))
       if (!this.plain.residue?.[subject]) this.noteResidue(subject, { ...schedule, faults: run.struck });
   }

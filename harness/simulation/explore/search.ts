@@ -32,6 +32,7 @@ import { SearchResultAggregator } from "../../search/tally.ts";
 import { formatCallSite } from "../../traffic/places/quote-source.ts";
 import { coversFinding, pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -101,7 +102,7 @@ class Search {
   needsFreshPackages = false;
   private readonly tally = new SearchResultAggregator();
   private readonly leftOut: string[] = [];
-  private readonly warnings: string[] = [];
+  private readonly warnings: Warning[] = [];
   private readonly limits: Limit[] = [];
   private readonly findings: ConfirmedViolation[] = [];
   private hasFound = false;
@@ -247,7 +248,12 @@ class Search {
       },
     });
     if (!this.hasFound && isFirstPassOver() && isTimeOver(cpuMs) && tally.schedules < minimum)
-      this.warnings.push(describeShallowSearch("this simulation", { schedules: tally.schedules, ms: cpuMs }, minimum));
+      this.warnings.push(
+        warning(
+          "simulation: few schedules",
+          describeShallowSearch("this simulation", { schedules: tally.schedules, ms: cpuMs }, minimum),
+        ),
+      );
     this.leftOut.push(...followUps.skipped);
     if (isEnded || isFirstPassOver()) return;
     const ofFollowUps = `${followUps.left} schedules with a restart, a burst, an added job or worker, or a repeated fault`;
@@ -283,9 +289,9 @@ class Search {
   }
 
   /** Builds a warning for each leaked resource that no finding already covers, with the source lines of the faults that cause the leak. */
-  private async describeResidues(): Promise<string[]> {
+  private async describeResidues(): Promise<Warning[]> {
     const { cwd = process.cwd() } = this.options;
-    const warnings: string[] = [];
+    const warnings: Warning[] = [];
     const told = new Set<string>();
     for (const { subject, schedule } of this.followUps?.residues ?? []) {
       if (warnings.length >= MAX_LEAK_WARNINGS || told.has(subject)) continue;
@@ -298,7 +304,7 @@ class Search {
         faults.length > 0
           ? `The fault: ${faults.join(" ")}`
           : "This failure happens without any fault, given enough concurrent requests.";
-      warnings.push(`Left behind: ${Object.values(residue).join(" ")} ${cause}`);
+      warnings.push(warning("simulation: leak", `Left behind: ${Object.values(residue).join(" ")} ${cause}`));
     }
     return warnings;
   }

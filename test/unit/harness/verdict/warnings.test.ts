@@ -17,7 +17,7 @@ test("the source makes exactly the kinds of warning that the list gives a reason
 test("a result with a verdict takes only listed warnings, so that `npm run types` refuses any other text", () => {
   const unchecked = listFilesWith(/\bwarnings: z\.array\(z\.string\(\)\)/).filter((path) => path.includes("/results/"));
   // A benchmark of Holdfast has no verdict, and a comparison only reads results that have their own.
-  expect(unchecked.filter((path) => !/(bench|compare|app|simulation)-schema/.test(path))).toEqual([]);
+  expect(unchecked.filter((path) => !/(bench|compare)-schema/.test(path))).toEqual([]);
   expect(listFilesWith(/\bas (unknown as )?(readonly )?Warning\b|warningSchema\.parse/)).toEqual([]);
 });
 
