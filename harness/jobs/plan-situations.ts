@@ -51,10 +51,8 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
 function planSituation(values: Options, fault: DefaultFaultName): PlannedSituation | [] {
   const [isStepped, isTimed] = [canRun(fault, "stepped"), canRun(fault, "timed")];
   const isNamed = values.onlyFaults.includes(fault);
-  if (fault === "claim-race" && (values.postgres === undefined || values.start === undefined || values.workers === 1)) {
-    if (!isNamed) return [];
-    throw invalidOptionsError(`--only-faults ${fault} needs --postgres, jobs from --start, and two workers.`);
-  }
+  const mayClaimRows = values.postgres !== undefined && values.start !== undefined && values.workers !== 1;
+  if (fault === "claim-race" && !mayClaimRows && !isNamed) return [];
   const obstacle = isStepped && explainUnstepped(values, fault);
   if (obstacle && isNamed && !isTimed)
     throw invalidOptionsError(`--only-faults ${fault}: ${obstacle}. Change these options, or choose another fault.`);

@@ -195,6 +195,8 @@ export function isRequired(plan: AppPlan, seen: WorkerObservations, fault: strin
 }
 
 function explainUntested(seen: WorkerObservations, { fault, situation }: Row): string {
+  if (fault === "claim-race" && seen.job && !seen.job.isClaimedBySql)
+    return "claim-race needs a job in a PostgreSQL table, which the program claims with its own SQL.";
   const outcome = seen.outcomes[fault as StagedFault];
   const ofRedelivery = isSearched(fault) && seen.redelivery?.properties?.find(({ state }) => state === "not tested");
   if (ofRedelivery && ofRedelivery.state === "not tested") return ofRedelivery.message;

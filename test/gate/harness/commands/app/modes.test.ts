@@ -245,9 +245,11 @@ test("an older plan without --effect-http replays with {effects} as an empty str
   expect(JSON.parse(planText())).toMatchObject({ env: { MAIL: "/send" }, command: [...node, "--to="] });
 });
 
+const BULLMQ_FAULTS = WORKER_FAULTS.filter((fault) => fault !== "claim-race");
+
 test.each([
-  [{}, WORKER_FAULTS],
-  [{ skipFaults: "redeliver" }, WORKER_FAULTS.slice(1)],
+  [{}, BULLMQ_FAULTS],
+  [{ skipFaults: "redeliver" }, BULLMQ_FAULTS.slice(1)],
   [{ onlyFaults: "provider-error", recoverWithin: "5s" }, ["provider-error"]],
   [{ recoverWithin: "5s" }, undefined],
   [{ onlyFaults: "redeliver,worker-kill" }, ["redeliver", "worker-kill"]],

@@ -33,16 +33,22 @@ async function plan(options) {
   return { ...planned, stepped: listRows("stepped"), timed: listRows("timed") };
 }
 
+/** Only a job that `--start` may store in PostgreSQL has a row to claim. */
+const listRowsOf = ({ start, postgres }) =>
+  WORKER_FAULTS.filter((fault) => fault !== "claim-race" || (start && postgres));
+
 describe.each([{ bullmq: "q" }, { start: "node enqueue.mjs {id}" }, { start: "node enqueue.mjs" }])("%j", (source) => {
   test.each(PAIRS)("keeps every row and the stubs with %j", async (pair) => {
     const { stepped, hasStubs } = await plan({ ...source, ...pair });
-    expect([stepped.toSorted(), hasStubs]).toEqual([WORKER_FAULTS.toSorted(), true]);
+    expect([stepped.toSorted(), hasStubs]).toEqual([listRowsOf({ ...source, ...pair }).toSorted(), true]);
   });
 
   test.each(EFFECTS)("names each row that --network host rules out with %j", async (pair) => {
     const { stepped, skippedTests } = await plan({ ...source, ...pair, network: "host" });
     const named = skippedTests.map((line) => line.split(" ", 1)[0]);
-    expect(WORKER_FAULTS.filter((fault) => !stepped.includes(fault) && !named.includes(fault))).toEqual([]);
+    expect(
+      listRowsOf({ ...source, ...pair }).filter((fault) => !stepped.includes(fault) && !named.includes(fault)),
+    ).toEqual([]);
     expect(skippedTests.join()).toContain("it needs stubs, so leave out --network host");
   });
 });
