@@ -5,15 +5,15 @@ import { type Warning, warning } from "../verdict/warnings.ts";
 
 /** Results record this version, so that `compare` and `replay` know whether two seeds mean the same. Increase it when they would not. */
 export const GENERATOR = 10;
-/** The version that rerun commands name with `--generator`, if users have kept them. Most of its schedules are still the same. */
-const GENERATOR_IN_SAVED_COMMANDS = 9;
+/** The earlier version whose stored plans can still be repeated, because most of its schedules are the same. */
+const SIMILAR_GENERATOR = 9;
 
 /** @throws UsageError if the seed was recorded with a generator whose schedules this one cannot repeat */
 export function refuseOtherGenerator(generator = GENERATOR): void {
-  if (generator === GENERATOR || generator === GENERATOR_IN_SAVED_COMMANDS) return;
+  if (generator === GENERATOR || generator === SIMILAR_GENERATOR) return;
   throw new UsageError(
     `The seed belongs to schedule generator ${generator}, and gives other schedules with this version of Holdfast. ` +
-      "To repeat a failure, run its file in counterexamples/ with harness replay. For a new search, run harness converge without --generator.",
+      "To repeat a failure, run its file in counterexamples/ with harness replay. For a new search, run harness converge.",
     { code: "OTHER_GENERATOR" },
   );
 }

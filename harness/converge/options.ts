@@ -13,6 +13,8 @@ import {
   stringParser,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
+import { messageOf } from "../core/errors.ts";
+import { parseWrittenJson } from "../core/text-file.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
 import { findRegionNameError } from "./region-names.ts";
 
@@ -44,13 +46,14 @@ const crdtArguments: OptionValueParser<Readonly<Record<string, unknown>>> = {
   argument: "JSON",
   parse(written) {
     let value: unknown;
+    let problem = "";
     try {
-      value = JSON.parse(written);
-    } catch {
-      value = undefined;
+      value = parseWrittenJson(written);
+    } catch (error) {
+      problem = `: ${messageOf(error)}`;
     }
     if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;
-    throw new UnitError(`${written} is not a JSON object; use a value such as '{"maxDriftMs":300000}'.`);
+    throw new UnitError(`${written} is not a JSON object${problem}; use a value such as '{"maxDriftMs":300000}'.`);
   },
 };
 
@@ -141,12 +144,6 @@ export const convergeOptions = {
     summary: "Number of threads. For debugging, 0 runs everything in the main thread without time limits",
   }),
   seed: option({ group: campaign, type: seedParser, whenAbsent: "random", summary: "Seed for all random choices" }),
-  generator: option({
-    group: campaign,
-    type: integerParser(),
-    whenAbsent: "the current one",
-    summary: "The schedule generator that a seed was recorded with. A seed repeats only with its own release",
-  }),
   index: option({
     group: campaign,
     type: integerParser({ min: 0 }),

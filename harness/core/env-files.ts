@@ -143,7 +143,7 @@ export function listFolder(folder: string) {
 }
 
 /** No environment holds this much, and every value is searched for in everything that a run stores. */
-const MAX_ENV_FILE_BYTES = 10_000_000;
+export const MAX_ENV_FILE_BYTES = 10_000_000;
 
 /** Matches a line that sets a variable to an unquoted value with a `#`, a quote or a backslash. */
 const AMBIGUOUS_LINE = /^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*([^\s"'`].*[#"'\\].*?|#\S.*?)[ \t\r]*$/gm;

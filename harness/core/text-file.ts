@@ -70,6 +70,35 @@ export function parseJson(text: string): unknown {
   }
 }
 
+/** The strings, comments, bare words and punctuation of JSON5. */
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|\/\/[^\n]*|\/\*.*?\*\/|[\p{L}\d_$]+|[{}:]/gsu;
+
+/**
+ * Like `parseJson`, for a text that a person wrote. JSON would silently drop the first of two equal keys.
+ * @param section the only top-level key that matters, if the rest of the file belongs to other tools
+ * @throws SyntaxError
+ */
+export function parseWrittenJson(text: string, section?: string): unknown {
+  const value = parseJson(text);
+  // The keys so far of each object that is still open, from the outside in.
+  const open: string[][] = [];
+  let word = "";
+  for (const { 0: token, index } of text.matchAll(JSON_TOKEN)) {
+    if (token === "{") open.push([]);
+    else if (token === "}") open.pop();
+    else if (token === ":") {
+      const key: string = /^["']/.test(word) ? JSON5.parse(word) : word;
+      const isRepeated = open.at(-1)!.includes(key);
+      open.at(-1)!.push(key);
+      if (isRepeated && (section === undefined || open[0]!.at(-1) === section))
+        throw new SyntaxError(
+          `it repeats the key "${key}" (line ${text.slice(0, index).split("\n").length}). Keep only one`,
+        );
+    } else if (!token.startsWith("/")) word = token;
+  }
+  return value;
+}
+
 type JsonError = SyntaxError & { lineNumber: number; columnNumber: number };
 
 function whyNoJson(text: string, { message, lineNumber, columnNumber }: JsonError): string {

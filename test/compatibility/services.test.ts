@@ -56,7 +56,7 @@ describe.each(projects)("harness app files written by release $release", ({ cwd 
     // There are three searches for the service, and two more if the release stored `defineReplicas` applications.
     expect(searches).toHaveLength(existsSync(join(cwd, REPLICAS)) ? 5 : 3);
     // The changelog's upgrade step removes the generators of earlier releases.
-    for (const search of searches.map((line) => line.replace(/ --generator [2-8]\b/, "")))
+    for (const search of searches.map((line) => line.replace(/ --generator \d+/, "")))
       expect(await bash(search, { HARNESS_DRY_RUN: "true" })).toMatchObject({ exitCode: 0 });
   });
 });

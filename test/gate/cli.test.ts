@@ -263,7 +263,7 @@ describe("harness lock --dry-run", () => {
   });
 
   test("reads --job-time recorded(FILE) from that file", async () => {
-    writeFileSync(join(folder, "times.txt"), "12\n1.5s\n");
+    writeFileSync(join(folder, "times.txt"), "12ms\n1.5s\n");
     const { stdout } = await harness([...dryRun, "--json", "--job-time", "recorded(times.txt)"]);
     expect(JSON.parse(stdout).job.time).toEqual({ kind: "recorded", valuesMs: [12, 1500] });
   });

@@ -126,7 +126,6 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     time: [["1s"], { schedules: "" }],
     threads: [["0"]],
     seed: [["2"]],
-    generator: [["9"]],
     index: [["0"], { schedules: "" }],
     journal: [["journal.ndjson"]],
     stepDeadline: [["60s"]],

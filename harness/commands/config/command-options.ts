@@ -125,7 +125,7 @@ export const exploreOptions = {
     type: durationParser(),
     default: "10s",
     summary:
-      "CPU time for the search, summed over all cores. For a lock, a fixed set of schedules always runs, even if that takes longer",
+      "CPU time for the search, summed over all cores. By default, a lock gets at least 500 schedules, even if that takes longer",
   }),
   schedules: option({
     group: "Search",

@@ -13,7 +13,7 @@ import {
 } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { explainModuleLoadError, loadModule } from "../../core/load-module.ts";
-import { parseJson, readTextFile, refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
+import { parseWrittenJson, readTextFile, refuseLargeFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
@@ -133,8 +133,8 @@ const hasSection = (manifest: string): boolean => "harness" in Object(tryReadJso
 
 async function readData(path: string): Promise<unknown> {
   if (/\.ya?ml$/i.test(path)) return (await import("./yaml-config.ts")).parseYamlConfig(readTextFile(path));
-  const value = parseJson(readTextFile(path));
-  return path.endsWith("package.json") ? Object(value).harness : value;
+  const text = readTextFile(path);
+  return path.endsWith("package.json") ? Object(parseWrittenJson(text, "harness")).harness : parseWrittenJson(text);
 }
 
 async function runModule(path: string): Promise<unknown> {

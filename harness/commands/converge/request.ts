@@ -2,7 +2,7 @@ import { randomInt } from "node:crypto";
 import { isAbsolute, relative } from "node:path";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { DEFAULT_SHARDS } from "../../agents/options.ts";
-import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
+import { GENERATOR } from "../../converge/generator.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import {
@@ -46,7 +46,6 @@ export async function makeConvergeRequest(
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
   refuseImpossible(values, origins);
-  refuseOtherGenerator(values.generator);
   const crdtFolder = baseFolderOfOption(origins.crdt, context);
   for (const text of values.crdt) await rejectUnloadableModule("crdt", findWorkload("crdt", text, crdtFolder));
   const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
@@ -66,7 +65,7 @@ export async function makeConvergeRequest(
     index,
     stepDeadlineMs: values.stepDeadline,
     seed,
-    generator: values.generator ?? GENERATOR,
+    generator: GENERATOR,
     copies: values.copies || undefined,
     overlap: values.overlap || undefined,
     threads: values.threads ?? convergeDefaults.threads,

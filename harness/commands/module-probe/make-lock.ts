@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import type { Lock, LockCapabilities, LockModule } from "../../contracts/lock-adapter.ts";
+import { watchOptions } from "../../core/config/unread-options.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { capabilitiesOfLock, SAMPLE_LOCK_NAME, validateLockInterface } from "../../lock/worker/verify-lock.ts";
@@ -25,7 +26,7 @@ export interface LockProbeResult {
 export async function tryMakingLock(
   module: Partial<LockModule>,
   path: string,
-  options: Readonly<Record<string, unknown>>,
+  given: Readonly<Record<string, unknown>>,
   onListening: (address: { host: string; port: number }) => void = () => {},
 ): Promise<LockProbeResult> {
   if (typeof module.createLock !== "function") return {};
@@ -36,12 +37,16 @@ export async function tryMakingLock(
   const count = Math.max(1, Number(module.capabilities?.nodes) || 1);
   try {
     const { createLock } = module;
+    const { options, describeUnread } = watchOptions(given, path);
     const nodes = Array.from({ length: count }, () => ({ host: "127.0.0.1", port, db: 0 }));
     const made = await awaitWithIdleTimeout(
       MAKE_LIMIT_MS,
       (async () => ({ lock: (await createLock({ nodes, keyPrefix: KEY_PREFIX, clock: Date, options })) as unknown }))(),
     );
-    return made === TIMED_OUT ? {} : await judge(made.lock, path);
+    if (made === TIMED_OUT) return {};
+    const judged = await judge(made.lock, path);
+    const unread = describeUnread();
+    return unread && !judged.flaw ? { flaw: `${path} ${unread.replace(/\.$/, "")}` } : judged;
   } catch (error) {
     // Report only invalid options. Any other error may be caused by the lack of a real Redis.
     const { code } = (error ?? {}) as { code?: unknown };

@@ -55,6 +55,11 @@ function faultsOf(top: YamlMap, source: Source): Node {
       tokenOf(top as unknown as Node, source),
       "expected a list of faults, or a map whose `faults` key has that list.",
     );
+  for (const { key } of top.items as readonly { key: Node }[]) {
+    const stray = tokenOf(key, source);
+    if (stray.text !== "faults" && stray.text !== "$schema")
+      throw planError(stray, `"${stray.text}" belongs to no fault. Indent it under its fault, or remove it.`);
+  }
   return list;
 }
 
@@ -77,8 +82,9 @@ function mapEntry(map: Node & { items: readonly unknown[] }, source: Source): Fa
     const key = tokenOf(pair.key, source);
     const value = isAbsent(pair.value) ? undefined : valueAt(pair.value, source);
     if (!value) throw planError(key, `${key.text} has no value.`);
-    if (key.text === "name" || key.text === "fault") name = value;
-    else given.push({ name: key, value });
+    if (key.text !== "name" && key.text !== "fault") given.push({ name: key, value });
+    else if (name) throw planError(key, `this fault is already named ${name.text}. Start another fault with a dash.`);
+    else name = value;
   }
   if (!name) throw planError(tokenOf(map, source), "this fault has no name.");
   return { name, arguments: given };

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { packageRoot } from "../../core/folders.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { parseWrittenJson, readTextFile } from "../../core/text-file.ts";
 import { startFaultProxy } from "../proxy/fault-proxy.ts";
 import { ProxyCollection } from "./proxy-collection.ts";
 import { ApiError, badRequest } from "./toxic-types.ts";
@@ -66,7 +66,7 @@ export async function runProxyServer(options: ProxyServerOptions = {}): Promise<
 async function populate(collection: ProxyCollection, path: string) {
   let json: unknown;
   try {
-    json = parseJson(readTextFile(path));
+    json = parseWrittenJson(readTextFile(path));
   } catch (error) {
     throw new UsageError(`The configuration ${path} cannot be read: ${messageOf(error)}`, { cause: error });
   }

@@ -1,6 +1,6 @@
 import type { JobTime } from "../../contracts/lock-plan.ts";
 import { maxBy } from "../../core/collections.ts";
-import { formatDurationMs, MAX_DURATION_MS, parseDurationMs, UnitError } from "../../core/config/units.ts";
+import { formatDurationMs, parseDurationMs, UnitError } from "../../core/config/units.ts";
 import { parseJson } from "../../core/text-file.ts";
 
 /** A parsed `--job-time` value, before any file of recorded times has been read. */
@@ -38,26 +38,17 @@ export function longestJobMs(time: JobTime): number {
   return time.kind === "recorded" ? maxBy(time.valuesMs, (ms) => ms) : time.maxMs;
 }
 
-/** Recorded job times: one duration a line (a bare number is ms), or a JSON array of numbers in ms. */
+/** Recorded job times: one duration a line, or a JSON array of durations. Each needs a unit, because logs have both s and ms. */
 export function parseRecordedJobTimesMs(contents: string): number[] {
   const text = contents.trim();
-  const values = text.startsWith("[")
-    ? jsonNumbers(text)
+  const written = text.startsWith("[")
+    ? (parseJson(text) as unknown[]).map((entry) => (typeof entry === "string" ? entry : JSON.stringify(entry)))
     : text
         .split("\n")
         .map((line) => line.trim())
-        .filter((line) => line !== "" && !line.startsWith("#"))
-        .map((line) => (/^\d+(\.\d+)?$/.test(line) ? Number(line) : parseDurationMs(line)));
-  if (values.length === 0) throw new UnitError("it contains no job times.");
-  const bad = values.find((value) => !(value >= 0));
-  if (bad !== undefined) throw new UnitError(`${bad} is not a valid job time.`);
-  const long = values.find((value) => value > MAX_DURATION_MS);
-  if (long !== undefined) {
-    throw new UnitError(
-      `${formatDurationMs(long)} is too long for a job: the maximum is ${formatDurationMs(MAX_DURATION_MS)}.`,
-    );
-  }
-  return values;
+        .filter((line) => line !== "" && !line.startsWith("#"));
+  if (written.length === 0) throw new UnitError("it contains no job times.");
+  return written.map((duration) => parseDurationMs(duration));
 }
 
 function uniform(text: string, minMs: number, maxMs: number): JobTimeOption {
@@ -72,6 +63,7 @@ function lognormal(text: string, inner: string): JobTimeOption {
     if (!["p50", "p99", "max"].includes(name)) {
       throw new UnitError(`"${piece.trim()}" in "${text}": lognormal takes p50=, p99= and max=.`);
     }
+    if (given.has(name)) throw new UnitError(`"${text}": ${name} is given twice.`);
     given.set(name, parseDurationMs(value));
   }
   const p50Ms = given.get("p50");
@@ -89,10 +81,4 @@ function recordedFile(inner: string): string {
   const file = inner.trim().replace(/^(["'])(.*)\1$/, "$2");
   if (file === "") throw new UnitError("recorded() needs a file: recorded(job-times.txt).");
   return file;
-}
-
-function jsonNumbers(text: string): number[] {
-  const value = parseJson(text);
-  if (Array.isArray(value) && value.every((entry): entry is number => typeof entry === "number")) return value;
-  throw new UnitError("it must hold an array of numbers, in ms.");
 }

@@ -19,6 +19,20 @@ test("empty addresses and secrets get test values", () => {
   });
 });
 
+test("a $ is kept in single quotes, in a value of the environment, and before a word that names no variable", () => {
+  expect(read(["A=1", "B='x$A'", "C=pa$word", "D=$E"], {}, { E: "$A" })).toEqual({
+    A: "1",
+    B: "x$A",
+    C: "pa$word",
+    D: "$A",
+  });
+});
+
+test("a file that is not UTF-8 is rejected", () => {
+  const folder = project({ ".env.example": Buffer.from("A=caf\u00e9", "latin1") });
+  expect(() => readEnvDefaults(".env.example", folder, {})).toThrow("UTF-8");
+});
+
 test("a missing file is a usage error", () => {
   expect(() => readEnvDefaults("nowhere", project({}), {})).toThrow("--env-defaults nowhere: there is no such file");
 });

@@ -79,6 +79,8 @@ test.each([
   ["faults:\n  - [a, b]\n", "expected a fault: a string"],
   ["faults:\n  - name: redis-pause\n    for:\n", "for has no value"],
   ["plan:\n  - x\n", "expected a list of faults, or a map whose `faults` key has that list"],
+  ["faults:\n  - name: worker-kill\nat: 2s\n", 'plan.yaml:3:1: "at" belongs to no fault'],
+  ["faults:\n  - name: worker-kill\n    fault: redis-kill\n", "this fault is already named worker-kill"],
   ["faults: [\n", "plan.yaml:2:1: it is neither YAML nor JSON"],
   ["42", "expected a list of faults"],
 ])("the invalid fault plan file %j is rejected with an explanation", (text, message) => {

@@ -35,10 +35,11 @@ describe("job times", () => {
     expect(() => parseJobTime(text)).toThrow(message);
   });
 
-  test("recorded job durations are parsed from lines with or without units, or from JSON", () => {
-    expect(parseRecordedJobTimesMs("# from production\n12\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
-    expect(parseRecordedJobTimesMs("[12, 1500]")).toEqual([12, 1_500]);
+  test("recorded job durations are parsed from lines or from JSON, and each needs a unit", () => {
+    expect(parseRecordedJobTimesMs("# from production\n12ms\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
+    expect(parseRecordedJobTimesMs('["12ms", "1.5s"]')).toEqual([12, 1_500]);
+    expect(() => parseRecordedJobTimesMs("2s\n1.5\n")).toThrow('"1.5" has no unit');
     expect(() => parseRecordedJobTimesMs("\n# nothing\n")).toThrow("it contains no job times");
-    expect(() => parseRecordedJobTimesMs('["12"]')).toThrow("an array of numbers");
+    expect(() => parseRecordedJobTimesMs("[12]")).toThrow('"12" has no unit');
   });
 });
