@@ -25,6 +25,7 @@ import { faultRecordsOf } from "./result/fault-records.ts";
 import { chooseDuplicateExample, countDuplicatesWithoutDoneCheck } from "./result/plain-handler.ts";
 import { collectRoundMeasurements } from "./result/round-facts.ts";
 import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
+import { listUnsettledWarnings } from "./unsettled-warnings.ts";
 
 /** A lock run's metadata, such as its id, command line and environment, which cannot be derived from its plan or recorded events. */
 export interface LockRunMeta
@@ -111,18 +112,31 @@ export function judgeRun(
     ...searched.filter(isNew),
   ]);
   const audits = { properties: reportKeyspaceMismatches(latency, fullLoad) };
-  const properties = mergePropertyResults(
-    [...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []),
-  );
   const isExplained = (one: Finding) =>
     findings.some((other) => other.arm === one.arm && findingTag(other) === findingTag(one));
+  const warnings = mergeFindingLists(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one));
+  // A run without faults says that it measures only performance.
+  const unsettled =
+    isPerformanceOnly(plan) && trials.length === 0
+      ? []
+      : listUnsettledWarnings(
+          warnings,
+          explored.map(({ arm }) => arm),
+        );
+  const properties = mergePropertyResults(
+    [...all, crashes, audits, ...explored, { properties: unsettled }].flatMap((one) => one.properties ?? []),
+  );
   return {
     properties,
     leftOut: comparison.leftOut.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
     findings: [...findings, ...comparison.limits],
-    warnings: mergeFindingLists(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
+    warnings,
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
-    doubts: [...all.flatMap(({ doubts }) => doubts), ...reportUnrecoveredLocks(latency)],
+    doubts: [
+      ...all.flatMap(({ doubts }) => doubts),
+      ...reportUnrecoveredLocks(latency),
+      ...unsettled.map(({ arm, name, message }) => ({ arm, property: name, message })),
+    ],
     checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
     trials: trials.map(({ result }) => result),
     checks: [...checkRegistry, ...checks].map(({ name }) => name),

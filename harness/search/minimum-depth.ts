@@ -3,10 +3,10 @@ import { estimateTimeOption } from "./first-pass.ts";
 
 /**
  * The minimum schedules per search, chosen from the detection rates of `npm run soak -- generated-replicas` and `npm run soak --
- * depth`.
+ * depth`. A lock's is what an idle machine runs in the default time.
  */
-export const MIN_SCHEDULES = { replicas: 1_000, simulation: 2_000 } as const;
-/** A default search gives up on the minimum after this time. */
+export const MIN_SCHEDULES = { lock: 500, replicas: 1_000, simulation: 2_000 } as const;
+/** A default search of replicas or of a simulation gives up on the minimum after this time. */
 export const MAX_DEFAULT_SEARCH_MS = 60_000;
 
 /** The warning for a search that timed out before running the minimum number of schedules. */

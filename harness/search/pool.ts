@@ -10,7 +10,13 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 }
 
 /** A search's budget, as CPU time or as a number of schedules. The systematic schedules that precede the random ones may exceed it. */
-export type SearchBudget = { timeMs: number } | { schedules: number };
+export type SearchBudget =
+  | {
+      timeMs: number;
+      /** A search that has found no violation continues until it has run this many schedules, however long that takes. */
+      minSchedules?: number | undefined;
+    }
+  | { schedules: number };
 
 export interface SearchProgress {
   phase: "searching" | "shrinking" | "measuring margins" | "running sequential baselines" | "confirming";

@@ -24,6 +24,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { sandboxOptions } from "../../sandbox/options.ts";
+import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { SearchBudget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { exploreOptions } from "../config/command-options.ts";
@@ -121,6 +122,7 @@ export async function makeExploreRequest(
       );
   if (values.schedules !== undefined && isSetByUser(origins.time))
     throw invalidOptionsError("--schedules and --time both limit the search: use only one of them.");
+  const minSchedules = isSetByUser(origins.time) ? undefined : MIN_SCHEDULES.lock;
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
     ...(await resolveCommandOptions("explore", exploreOptionTable, options, context, { seed })),
@@ -128,7 +130,7 @@ export async function makeExploreRequest(
     ...(schedule && { accepted: undefined }),
     subject,
     seed,
-    budget: values.schedules === undefined ? { timeMs: values.time } : { schedules: values.schedules },
+    budget: values.schedules === undefined ? { timeMs: values.time, minSchedules } : { schedules: values.schedules },
     skipFaults: values.skipFaults,
     cores: values.cores,
     schedule,

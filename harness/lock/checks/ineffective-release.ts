@@ -44,10 +44,16 @@ export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, ent
       `Job ${hold.execution.job} requested the lock while job ${previous.execution.job} of the same process was still releasing it. Its own release then ${last ? "did not delete" : "sent no command for"} the key.`,
       "Keep all state of an acquisition, such as its token or a flag, in a local variable, not in an object that jobs share.",
     );
-  if (!last)
-    return observation(
-      `${findJobError(hold) ? "The job had thrown an error. " : ""}During the release call, no command for the key reached Redis.`,
+  if (!last) {
+    const seen = "During the release call, no command for the key reached Redis.";
+    if (!findJobError(hold)) return observation(seen);
+    // If a successful job's release sends nothing either, the error is not the reason.
+    const isAlwaysSilent = round.holds.some(
+      (other) => other.endedBy === "release" && !findJobError(other) && listReleaseCommands(round, other).length === 0,
     );
+    const fix = "Release the lock even if the job throws, in a `finally` block.";
+    return observation(`The job had thrown an error. ${seen}`, isAlwaysSilent ? undefined : fix);
+  }
   const hasToken = sent.some(({ detail }) => detail.command === "GET" || detail.args.includes(entry.value));
   return observation(
     `${formatCommand(last)} did not delete the key that ${formatCommand(entry.written.event)} had written.`,

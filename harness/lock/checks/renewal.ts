@@ -17,6 +17,7 @@ import {
 } from "./checker.ts";
 import { LOSS_SIGNAL_GRACE_NS, longestCpuWaitMs, signalsLostLock } from "./exclusion.ts";
 import { findFailedRenewal } from "./failed-renewal.ts";
+import { lockCallTimeLimitNs } from "./hang.ts";
 import type { LockHold } from "./holds.ts";
 import { type LockRound, SAME_CALL_NS } from "./round.ts";
 import { hasRelativeTtl } from "./valid-grant.ts";
@@ -268,8 +269,9 @@ function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {
 const USUAL_RENEWAL_INTERVAL = 1 / 3;
 
 /**
- * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A long backoff leaves the same
- * history as a dead renewal loop, so this is only a warning. `lostKey` judges locks that can abort their job.
+ * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A client's backoff leaves the
+ * same history as a dead renewal loop, unless the fault was brief and the silence long. Otherwise this is a warning, which the search
+ * follows up with a longer job. `lostKey` judges locks that can abort their job.
  */
 function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
@@ -285,6 +287,9 @@ function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   if (isResumed || round.isUnknown(hold.key, { startNs: recoveredNs, endNs: hold.endNs })) return undefined;
   const message = () =>
     `${workerName(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${formatNanoseconds(leftNs)} later, while the job was still running.`;
+  const outageNs = recoveredNs - Math.min(...faults.map(({ startNs }) => startNs));
+  const hasStopped =
+    outageNs <= USUAL_RENEWAL_INTERVAL * last.ttlMs * 1e6 && hold.endNs - recoveredNs > lockCallTimeLimitNs(round);
   const tag = "renewal: not resumed";
   const { why, fix } = renewalChecker.classes[tag]!;
   return anomalyOf(
@@ -293,6 +298,7 @@ function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
       tag,
       beganWith: "renewal: stopped by an error",
       atNs: key.endNs,
+      isHarmless: !hasStopped,
       message,
       diagnosis: () => observation(why, fix),
     },

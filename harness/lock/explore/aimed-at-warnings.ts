@@ -1,6 +1,14 @@
 import { COMMAND_FAULT_WINDOW_MS, type Fault, faultStartAt, nthCommand } from "./faults.ts";
 import { MAX_GAP_WITHIN_CALL_MS } from "./faults-at-commands.ts";
-import { jobAt, MAX_SIMULATED_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
+import {
+  jobAt,
+  MAX_SIMULATED_WAIT_MS,
+  MAX_WORKERS,
+  outlivesLease,
+  ROUND_MS,
+  type Schedule,
+  sortJobsByArrival,
+} from "./schedule.ts";
 
 // A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's timing to force
 // that race.
@@ -30,7 +38,51 @@ const HEAD_START_MS = 100;
  * Builds schedules that try to turn a warning into a violation, by making the unsafe command race with another worker. They use no
  * randomness.
  */
-export function schedulesForWarning(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
+export function schedulesForWarning(
+  schedule: Schedule,
+  tag: string,
+  target: SuspiciousRequest | undefined,
+): Schedule[] {
+  if (tag === "renewal: not resumed") return [withLongerJobs(schedule)];
+  if (!target) return [];
+  const raced = raceWithRivals(schedule, target);
+  return tag === "hygiene: token used again" ? [...overtakenByWaiter(schedule, target), ...raced] : raced;
+}
+
+/** Longer than the grace period of a lock call's time limit. */
+const SILENCE_MS = 6_000;
+
+/** Lets each job that needs renewals run for so long that no backoff can explain a missing renewal. */
+function withLongerJobs(schedule: Schedule): Schedule {
+  const lastLong = schedule.jobs.findLastIndex(outlivesLease);
+  const jobs = schedule.jobs
+    .slice(0, lastLong < 0 ? undefined : lastLong + 1)
+    .map((job) => (outlivesLease(job) ? { ...job, forMs: 2 * job.forMs + SILENCE_MS } : job));
+  const roundMs = Math.max(schedule.roundMs ?? ROUND_MS, ...jobs.map(({ atMs, forMs }) => atMs + forMs));
+  return { ...schedule, jobs, roundMs, visibilityMs: undefined };
+}
+
+/**
+ * Delays a holder's release until a job that was already waiting has the key. A new rival would not do, because it may draw another
+ * token than that job did.
+ */
+function overtakenByWaiter(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
+  const { atMs, freeAtMs, lastGrantedJob } = target;
+  const forMs = Math.ceil(Math.max(0, freeAtMs - atMs) + RIVAL_MS);
+  if (forMs > MAX_SIMULATED_WAIT_MS) return [];
+  const jobs = schedule.jobs.map((job, index) =>
+    index + 1 === lastGrantedJob ? job : { ...job, forMs: Math.max(job.forMs, 2 * RIVAL_MS) },
+  );
+  return [{ ...schedule, jobs, faults: [...schedule.faults, delayRequest(target, forMs)] }];
+}
+
+function delayRequest({ name, worker, atMs, earlierMs }: SuspiciousRequest, forMs: number): Fault {
+  const fromMs = Math.max(0, atMs - MAX_GAP_WITHIN_CALL_MS);
+  const command = nthCommand(1 + earlierMs.filter((sentMs) => sentMs >= fromMs).length, name, fromMs);
+  return { name: "delay-request", worker, forMs, command };
+}
+
+function raceWithRivals(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
   const { key } = schedule.jobs[target.job - 1]!;
   const arrived = schedule.jobs.filter(({ atMs }) => atMs <= target.atMs);
   // Build the schedules from two lists of earlier jobs. Keeping all of them is sure to reproduce the unsafe command. Dropping those
@@ -42,11 +94,8 @@ export function schedulesForWarning(schedule: Schedule, target: SuspiciousReques
 }
 
 /** Schedules in which a network delay or a worker pause makes the command arrive while the next holder has the key. */
-function overtaken(
-  past: Schedule,
-  { name, worker, atMs, earlierMs, freeAtMs }: SuspiciousRequest,
-  key: string,
-): Schedule[] {
+function overtaken(past: Schedule, target: SuspiciousRequest, key: string): Schedule[] {
+  const { worker, atMs, freeAtMs } = target;
   const rivalMs = Math.max(freeAtMs + MAX_GAP_WITHIN_CALL_MS, atMs - HEAD_START_MS);
   const forMs = Math.ceil((rivalMs + HEAD_START_MS - atMs) / 100) * 100;
   if (forMs > MAX_SIMULATED_WAIT_MS) return [];
@@ -54,9 +103,8 @@ function overtaken(
   const rivals = [rivalMs, rivalMs + MAX_GAP_WITHIN_CALL_MS].map((startMs) => jobAt(startMs, RIVAL_MS, key));
   if (forMs <= 0) return [extendSchedule(past, rivals)];
   const fromMs = Math.max(0, atMs - MAX_GAP_WITHIN_CALL_MS);
-  const command = nthCommand(1 + earlierMs.filter((sentMs) => sentMs >= fromMs).length, name, fromMs);
   return [
-    extendSchedule(past, rivals, { name: "delay-request", worker, forMs, command }),
+    extendSchedule(past, rivals, delayRequest(target, forMs)),
     extendSchedule(past, rivals, {
       name: "worker-stop",
       worker,

@@ -76,6 +76,7 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
   };
   yield* withMixedCommands(holder, schedule);
   yield withLongWait(schedule);
+  yield* withSimultaneousCalls(schedule);
   // Separate hosts expose a lock that puts the host name in its key. The single-host schedules expose one that uses it as a token.
   yield { ...schedule, hasOwnHosts: true };
   if (holders > 1) yield* withAllHolders(holders, schedule);
@@ -101,6 +102,18 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
 function withLongWait(schedule: Schedule): Schedule {
   const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
   return { ...schedule, workers: MAX_WORKERS, jobs };
+}
+
+/**
+ * Two workers ask in the same millisecond, and the one that wins pauses until the other has the key. If the token comes from the
+ * clock or from a counter in each process, the late release then matches the other's key.
+ */
+function* withSimultaneousCalls(schedule: Schedule): Generator<Schedule> {
+  const jobs = [jobAt(0, 600), jobAt(0, 600)];
+  for (const worker of [1, 2]) {
+    const when = { event: "grant", nth: 1, afterMs: 50 } as const;
+    yield { ...schedule, workers: 2, jobs, faults: [{ name: "worker-stop", worker, forMs: TTL_MS + 400, when }] };
+  }
 }
 
 /** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */

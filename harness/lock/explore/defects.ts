@@ -282,9 +282,10 @@ export class DefectCollector {
     for (const [tag, target] of Object.entries(targets)) {
       const name = `${tag} ${target?.name}`;
       const count = this.aims.get(name) ?? 0;
-      if (!target || count >= (isProvocation ? 1 : MAX_AIMS)) continue;
+      const aimed = count < (isProvocation ? 1 : MAX_AIMS) ? schedulesForWarning(schedule, tag, target) : [];
+      if (aimed.length === 0) continue;
       this.aims.set(name, count + 1);
-      this.provocations.aimed.unshift(...schedulesForWarning(schedule, target).reverse());
+      this.provocations.aimed.unshift(...aimed.reverse());
     }
   }
 

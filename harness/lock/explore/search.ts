@@ -104,7 +104,11 @@ export async function searchForLockDefects(
   await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : ofWarning()));
   await defects.reportWaiting();
 
-  const isOver = () => ("timeMs" in budget ? run.cpuMs >= budget.timeMs : tried.schedules >= budget.schedules);
+  const isOver = (): boolean => {
+    if ("schedules" in budget) return tried.schedules >= budget.schedules;
+    const hasFailed = defects.hasViolation && !options.hasKnownFindings;
+    return run.cpuMs >= budget.timeMs && (hasFailed || tried.schedules >= (budget.minSchedules ?? 0));
+  };
   let draws = 0;
   const next = (): PlannedSchedule => {
     const random = randomStream(seed, "schedule", ++draws);

@@ -1,5 +1,6 @@
 import type { LockRegistryEntry } from "../../contracts/module-ref.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { toSentence } from "../../results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { type LockScenarioCell, type MatrixCellOutcome, type MatrixLock, whyNotApplicable } from "./cells.ts";
@@ -48,14 +49,19 @@ export function assembleMatrixResult({
   );
   const { failOn, interrupted, id, startedAt, durationMs, seed, argv, config, replay, tool, environment, warnings } =
     meta;
+  const familyOf = (cell: MatrixCell) => locks.find(({ name }) => name === cell.lock)?.family;
   const failing = cells.filter(
+    (cell) => cell.isDefect || (failOn.includes(cell.verdict) && familyOf(cell) !== "broken"),
+  );
+  // A cell without a verdict matters only if it could have failed the run. Otherwise the matrix is a survey.
+  const undecided = cells.filter(
     (cell) =>
-      cell.isDefect ||
-      (failOn.includes(cell.verdict) && locks.find(({ name }) => name === cell.lock)?.family !== "broken"),
+      cell.verdict === "unknown" && (familyOf(cell) === "own" || (failOn.length > 0 && familyOf(cell) !== "broken")),
   );
   const status = statusOf({
     interrupted,
     failing,
+    undecided,
     failOn,
     cells,
     missing: planned.filter(({ id }) => !outcomes.has(id)).length,
@@ -139,12 +145,14 @@ function cellOf(
 function statusOf({
   interrupted,
   failing,
+  undecided,
   failOn,
   cells,
   missing,
 }: {
   interrupted: string | undefined;
   failing: readonly MatrixCell[];
+  undecided: readonly MatrixCell[];
   failOn: readonly string[];
   cells: readonly MatrixCell[];
   missing: number;
@@ -161,10 +169,16 @@ function statusOf({
       : `--fail-on ${failOn.join(",")}`;
     return { status: "failed", statusReason: `${rule}: ${named.join("; ")}${more}.` };
   }
-  const unjudged = whyNoVerdict(cells);
+  const unjudged = whyNoVerdict(cells) ?? describeUndecided(undecided);
   if (unjudged !== undefined) return { status: "unknown", statusReason: unjudged };
   const rule = failOn.length > 0 ? `none matched --fail-on ${failOn.join(",")}` : "any failures are in the table";
   return { status: "passed", statusReason: `Every cell ran; ${rule}.` };
+}
+
+function describeUndecided([first, ...others]: readonly MatrixCell[]): string | undefined {
+  if (!first) return undefined;
+  const more = others.length > 0 ? `, as did ${formatCountWithNoun(others.length, "other cell")}` : "";
+  return `${first.lock} in ${first.scenario} ended without a verdict${more}: ${first.reason} Run it again, or choose other cases with --scenario.`;
 }
 
 /** Explains why no lock reached a verdict in any scenario. Undefined if at least one did. */

@@ -140,10 +140,11 @@ describe("an extra failure test (trial) of a lock", () => {
 describe("a lock release that uses DEL without an owner check", () => {
   const deletesItsOwn = [...execution(first), command(11.5, "SET k1 t1 NX PX 1000"), command(104.5, "DEL k1")];
 
-  test("a DEL without an owner check is a warning if it did no harm", () => {
+  test("a DEL without an owner check that did no harm is a warning, but the run cannot pass without the search", () => {
     const warned = { findings: [], doubts: [], warnings: [{ check: "ownership", class: "unguarded" }] };
     expect(judge(deletesItsOwn, { round: 1 })).toMatchObject(warned);
-    expect(judge(deletesItsOwn)).toMatchObject({ ...warned, trials: [{ verdict: "held" }] });
+    const doubts = [{ property: "ownership", message: expect.stringContaining("Only the search in virtual time") }];
+    expect(judge(deletesItsOwn)).toMatchObject({ ...warned, doubts, trials: [{ verdict: "held" }] });
   });
 
   test("a DEL without an owner check is a violation if it deleted another worker's lock", () => {

@@ -108,7 +108,7 @@ const target = {
   lastGrantedJob: 1,
   leaseMs: 1_200,
 };
-const aimedWith = (over) => schedulesForWarning(calm, { ...target, ...over });
+const aimedWith = (over) => schedulesForWarning(calm, "ownership: unguarded", { ...target, ...over });
 
 test("to test a warning about an unsafe lock command, schedules delay that command until the next holder has the key, or kill its sender", () => {
   const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
@@ -121,6 +121,17 @@ test("to test a warning about an unsafe lock command, schedules delay that comma
   ]);
   expect(death.jobs.map(({ atMs }) => atMs)).toEqual([0, 420, 1_900]);
   expect(withRefusedJobs.map(({ jobs }) => jobs[1])).toEqual(Array(4).fill(job(100)));
+});
+
+test("to test a token that was used twice, a schedule delays the release until a job that already waited has the key", () => {
+  const [overtaken] = schedulesForWarning(calm, "hygiene: token used again", target);
+  expect(overtaken.jobs.map(({ atMs }) => atMs)).toEqual(calm.jobs.map(({ atMs }) => atMs));
+  expect(overtaken.faults).toMatchObject([{ name: "delay-request", worker: 1, forMs: 1_100 }]);
+});
+
+test("to test a lock that did not resume renewing, a schedule makes the job longer than any backoff", () => {
+  const [longer] = schedulesForWarning({ ...calm, jobs: [job(0, 3_000)] }, "renewal: not resumed", undefined);
+  expect(longer).toMatchObject({ jobs: [job(0, 12_000)], roundMs: 12_000 });
 });
 
 test.each([

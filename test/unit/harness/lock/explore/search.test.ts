@@ -56,6 +56,13 @@ test("the lock search reports a defect once, with a minimal schedule", async () 
   expect(schedule?.commandTimeoutMs).toBeUndefined();
 });
 
+test("a search that finds nothing runs its minimum of schedules, even after its time is up", async () => {
+  const budget = { timeMs: 1, minSchedules: 400 };
+  expect((await searched(() => [], { budget })).tried.schedules).toBeGreaterThanOrEqual(400);
+  const failing = await searched(() => [finding("exclusion", "broken promise")], { budget });
+  expect(failing.tried.schedules).toBeLessThan(400);
+});
+
 test("a fault in --skip-faults appears in no targeted or random schedule, and the result names it", async () => {
   const trustsClocks = (schedule: Schedule) =>
     has("worker-clock")(schedule) ? [finding("exclusion", "broken promise")] : [];

@@ -105,6 +105,14 @@ describe("the result of a matrix", () => {
     expect(cells[1]).toMatchObject({ verdict: "unknown", n: 3, broke: 0 });
   });
 
+  test("a cell without a verdict makes harness matrix UNKNOWN if it is the user's lock, but not if it is a broken one", () => {
+    expect(assemble({ ...whole, "a~two~1": outcome("unknown") })).toMatchObject({
+      status: "unknown",
+      statusReason: expect.stringContaining("a in two ended without a verdict"),
+    });
+    expect(assemble({ ...whole, "broken~one~1": outcome("unknown") }).status).toBe("passed");
+  });
+
   test("harness matrix is UNKNOWN, with a reason, if no lock-scenario test reached a verdict", () => {
     const unknown = {
       ...outcome("unknown"),
@@ -115,7 +123,6 @@ describe("the result of a matrix", () => {
       statusReason:
         "No cell reached a verdict, such as a in one: A situation that this test requires did not occur: the sky fell.",
     });
-    expect(assemble({ ...whole, "a~one~1": unknown, "a~two~1": unknown }).status).toBe("passed");
     const nothing = assembleMatrixResult({
       locks: [locks[1]!],
       scenarios: [scenarios[1]!],

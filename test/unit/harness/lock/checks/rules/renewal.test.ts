@@ -77,6 +77,13 @@ describe("a lock that does not resume renewing", () => {
     [2_970, ""],
     [9_000, ""],
   );
+  rule(
+    "a lock fails if it sends no renewal for its TTL plus 5 s after a brief fault",
+    ([recoveredMs, endMs]) => said([until(endMs), outage(recoveredMs)], silent),
+    [[2_110, 8_100], NOT_RESUMED],
+    [[2_110, 8_200], "not resumed"],
+    [[2_600, 9_000], NOT_RESUMED],
+  );
   test("a lock that does not resume renewing after a fault is reported without a guess at the cause", () =>
     expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^observed: /));
   rule(
