@@ -11,7 +11,10 @@ export function toSearchProgressState(
   elapsedMs: number,
 ): ProgressState {
   if (left) return { phase, done: `${plural(schedules, "schedule")}, ${left} left`, elapsedMs };
-  const share = "timeMs" in budget ? cpuMs / budget.timeMs : schedules / budget.schedules;
+  const share =
+    "timeMs" in budget
+      ? Math.min(cpuMs / budget.timeMs, budget.minSchedules ? schedules / budget.minSchedules : 1)
+      : schedules / budget.schedules;
   const percent = phase === "searching" && share < 1 ? `, ${Math.floor(100 * share)}%` : "";
   return { phase, done: plural(schedules, "schedule") + percent, elapsedMs };
 }

@@ -44,7 +44,7 @@ export interface PastAction {
 /** An application whose replicas sync. It needs one way to sync: a library, `state` and `merge`, `receive`, or `server`. */
 export interface ReplicasDefinition<App = Data, View = Data> {
   /**
-   * Makes each replica and the server a device, with its own copy of this file and its imports, its own globals, and its own storage.
+   * Makes each replica and the server a device, with its own globals and its own storage.
    * `fetch` and `WebSocket` then reach `server`. Write the value as a literal, because it is read before the file runs.
    */
   environment?: "browser" | "node";
@@ -58,6 +58,12 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   scripts?: readonly string[];
   /** Whether devices restart. Default: if they keep their data in storage. */
   restarts?: boolean;
+
+  /**
+   * True: this file and its imports load only once, so all replicas share their variables. That is right only if no module keeps a
+   * replica's state. By default, each replica loads its own copy.
+   */
+  sharesModules?: boolean;
 
   /** Starts a replica. Its result is the `app` of the other functions. With `environment`, it is optional, and also runs after a restart. */
   create(context: AppContext): Awaitable<App>;

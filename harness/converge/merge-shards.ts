@@ -98,15 +98,8 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
     alwaysRefused: first.alwaysRefused?.filter((kind) => pieces.every((piece) => piece.alwaysRefused?.includes(kind))),
     assumptions: pieces.find(({ assumptions }) => assumptions)?.assumptions,
     offers: first.offers && [...new Set(pieces.flatMap((piece) => piece.offers ?? []))],
-    withSeparateModules: mergeModuleControls(pieces),
     speeds: pieces.flatMap((piece) => piece.speeds ?? []),
   };
-}
-
-function mergeModuleControls(pieces: readonly ConvergeCrdt[]): ConvergeCrdt["withSeparateModules"] {
-  const failing = pieces.filter(({ failed }) => Object.keys(failed).length > 0);
-  if (failing.length === 0) return pieces.find((piece) => piece.withSeparateModules)?.withSeparateModules;
-  return failing.every((piece) => piece.withSeparateModules) ? "passed" : undefined;
 }
 
 /** Returns a shard's share of `schedules`. A shard runs the schedules whose number, modulo `count`, equals its `index`. */

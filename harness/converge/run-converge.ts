@@ -152,7 +152,6 @@ function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport)
       failed,
       failures,
       speeds: [...speeds],
-      withSeparateModules: report.withSeparateModules,
     },
     files,
     warnings: [

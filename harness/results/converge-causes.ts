@@ -31,6 +31,7 @@ export const failsWithoutFaults = ({ needs, shrinkingCutShort }: ConvergeFailure
 const STAGES: Partial<Record<HarmedValue["fate"], FindingKey["stage"]>> = {
   unsent: "upload",
   "upload lost": "upload",
+  conflict: "upload",
   "not forwarded": "download",
   ignored: "download",
   tie: "download",

@@ -69,6 +69,7 @@ const harmedValueSchema = z.object({
   fate: z.enum([
     "unsent",
     "upload lost",
+    "conflict",
     "overwritten",
     "not forwarded",
     "ignored",
@@ -220,8 +221,8 @@ export const convergeCrdtSchema = z.object({
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
   /**
-   * The verdict of a few extra schedules in which replicas did not share JavaScript module state. Present only if the main search's
-   * verdict differs.
+   * Only in stored results whose replicas shared their modules: the verdict of a few schedules with separate modules, if it
+   * differed.
    */
   withSeparateModules: z.enum(["passed", "failed"]).optional(),
   /** For a deliberately broken data type: its defect, and whether the oracles detected it. */

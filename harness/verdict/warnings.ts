@@ -76,12 +76,12 @@ export const WARNING_KINDS = {
   "converge: special values":
     "The write throws, so it cannot go unnoticed, or JSON and plain objects give the value a meaning of their own.",
   "converge: other generator": "The schedules are other ones, but each is judged in full.",
-  "converge: shared packages": ONLY_BESIDE_A_FAILURE,
   "converge: undefined before the first write": "Every written value other than undefined is still compared.",
   "converge: system clock": "No field resolves its conflicts by time, so clock skew cannot change the right value.",
   "converge: missing browser API":
     "The API neither stores nor sends data. Any other missing API makes the run UNKNOWN.",
   "converge: over its time": "It concerns only how long the run took.",
+  "converge: passes with shared modules": ONLY_BESIDE_A_FAILURE,
   "converge: hung schedules": ONLY_BESIDE_A_FAILURE,
   "converge: shrinking cut short": ONLY_BESIDE_A_FAILURE,
 } as const satisfies Record<string, string>;

@@ -7,7 +7,7 @@ import { Loader, type LoaderHost, type Rewrite } from "../../simulation/scene/lo
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 import { refuseRun } from "../replicas/network-guard.ts";
-import { outsideReplicas } from "../replicas/time.ts";
+import { outsideReplicas, runningReplica } from "../replicas/time.ts";
 import type { Role } from "./definition-source.ts";
 import { asClassicScript, type Mocks, type Project, packageNameOfFile } from "./project.ts";
 import { wrapNativeSqlite, wrapSqlJs } from "./sqlite.ts";
@@ -73,6 +73,11 @@ export class DeviceModules implements LoaderHost {
     return false;
   }
 
+  /** The modules that the definition imports are the application, so they get the replica's own clock and random numbers. */
+  beginEvaluation(file: string): (() => void) | undefined {
+    return file === this.project.path ? undefined : runningReplica()?.pauseSetUp();
+  }
+
   findRewrite(file: string): Rewrite | undefined {
     return file === this.script ? asClassicScript : this.project.findRewrite(file, this.role);
   }
@@ -85,7 +90,7 @@ export class DeviceModules implements LoaderHost {
       return {
         exports: getOrCompute(this.replacements, `mock ${target.mock}`, () => toModule(this.mocks![target.mock])),
       };
-    if (target.file.endsWith(".node")) return { exports: refuseAddon(target.file) };
+    if (target.file.endsWith(".node")) return this.project.declaration ? { exports: refuseAddon(target.file) } : target;
     const key = isBuiltin(target.file) ? target.file.replace(/^(node:)?/, "node:") : target.file;
     const exports = getOrCompute(this.replacements, key, () => this.createReplacement(key, name));
     return exports === undefined ? target : { exports };

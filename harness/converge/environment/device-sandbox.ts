@@ -59,12 +59,18 @@ export class DeviceSandbox implements Sandbox {
     previous?.disk.recoverAfterRestart();
     this.disk = previous?.disk ?? new Disk();
     this.isBrowser = project.hasBrowserGlobals(role);
-    this.scope = findTemplate(this.isBrowser).createScope(this);
+    this.scope = findTemplate(
+      this.isBrowser ? BROWSER_GLOBALS : this.isDevice ? COMMON_GLOBALS : NO_GLOBALS,
+    ).createScope(this);
     this.modules = new DeviceModules(project, role, this);
   }
 
   get printsLogs(): boolean {
-    return this.project.printsLogs;
+    return this.project.printsLogs || !this.isDevice;
+  }
+
+  get isDevice(): boolean {
+    return this.project.declaration !== undefined;
   }
 
   get events(): EventTarget {
@@ -143,7 +149,10 @@ function createConsole({ project, uplink }: DeviceSandbox): object {
   return { Console: threadConsole.Console, ...Object.fromEntries(methods.map(([name, print]) => [name, wrap(print)])) };
 }
 
-const COMMON_GLOBALS: Readonly<Record<string, (sandbox: DeviceSandbox) => unknown>> = {
+type GlobalFactories = Readonly<Record<string, (sandbox: DeviceSandbox) => unknown>>;
+
+const NO_GLOBALS: GlobalFactories = {};
+const COMMON_GLOBALS: GlobalFactories = {
   [SETUP_GLOBAL]: (sandbox) => sandbox.setUp.bind(sandbox),
   process: createProcess,
   console: createConsole,
@@ -161,14 +170,11 @@ const BROWSER_GLOBALS = {
   XMLHttpRequest: createXmlHttpRequestClass,
 };
 
-const templates = new Map<boolean, GlobalsTemplate<DeviceSandbox>>();
+const templates = new Map<GlobalFactories, GlobalsTemplate<DeviceSandbox>>();
 
-function findTemplate(isBrowser: boolean): GlobalsTemplate<DeviceSandbox> {
+function findTemplate(globals: GlobalFactories): GlobalsTemplate<DeviceSandbox> {
   if (templates.size === 0) confineDevices();
-  const template =
-    templates.get(isBrowser) ?? new GlobalsTemplate<DeviceSandbox>(isBrowser ? BROWSER_GLOBALS : COMMON_GLOBALS);
-  templates.set(isBrowser, template);
-  return template;
+  return templates.getOrInsertComputed(globals, () => new GlobalsTemplate(globals));
 }
 
 /**
@@ -180,14 +186,14 @@ function confineDevices(): void {
   const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
     const sandbox = runningSandbox();
-    if (sandbox === undefined) return Reflect.apply(listen, this, args);
+    if (!sandbox?.isDevice) return Reflect.apply(listen, this, args);
     sandbox.server.listen(this as http.Server, args);
     return this;
   };
   // Answer DNS lookups of `localhost` in the simulation, because Fastify makes one before it listens. Lookups of all other names stay
   // blocked.
   replace(dns, "lookup", (args, guarded) => {
-    if (args[0] !== "localhost" || !runningSandbox()) return guarded();
+    if (args[0] !== "localhost" || !runningSandbox()?.isDevice) return guarded();
     const found = Object(args[1]).all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];
     return process.nextTick(args.at(-1) as () => void, null, ...found);
   });

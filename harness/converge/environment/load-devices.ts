@@ -4,13 +4,21 @@
 import { realpathSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import type { AppContext, ReplicasDefinition } from "../../contracts/replicas.ts";
+import { watchOptions } from "../../core/config/unread-options.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
 import { IN_PACKAGE } from "../../simulation/scene/workspace-sources.ts";
 import type { CrdtRef } from "../plan.ts";
-import { checkDefinition, checkSetup, createAdapterFromDefinition, definitionError } from "../replicas/definition.ts";
-import { NetworkError, type Uplink } from "../replicas/sandbox.ts";
-import { ReplicaProcess, ReplicaVirtualTime } from "../replicas/time.ts";
+import {
+  checkDefinition,
+  checkSetup,
+  createAdapterFromDefinition,
+  definitionError,
+  refuseUnreadOption,
+} from "../replicas/definition.ts";
+import { runAsGuardedCode } from "../replicas/guarded-code.ts";
+import { NetworkError, SHARE_MODULES_ADVICE, type Uplink } from "../replicas/sandbox.ts";
+import { ReplicaProcess, ReplicaVirtualTime, runningReplica } from "../replicas/time.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { locateError } from "../world/exception.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
@@ -54,8 +62,6 @@ export interface DeviceOptions {
   /** Where the `environment` option is declared. Undefined if there is none, in which case replicas only get separate module instances. */
   declaration: Declaration | undefined;
   printsLogs: boolean;
-  /** Whether each replica also gets its own instances of npm packages. Default: true. */
-  separatesPackages?: boolean;
   /** Receives the argument of `defineReplicas`, and throws if it cannot accept the options in `--crdt-args`. */
   checkOptions?(given: unknown): void;
 }
@@ -66,17 +72,30 @@ export interface DeviceOptions {
  */
 export async function loadDevices(
   ref: CrdtRef,
-  { declaration, printsLogs, separatesPackages = true, checkOptions }: DeviceOptions,
+  { declaration, printsLogs, checkOptions }: DeviceOptions,
 ): Promise<LoadedAdapter> {
   await prepareLoader();
-  const project = new Project(realpathSync(ref.path), declaration, printsLogs, separatesPackages);
-  const evaluate = async (sandbox: DeviceSandbox, check?: (given: unknown) => void): Promise<ReplicasDefinition> => {
+  const project = new Project(realpathSync(ref.path), declaration, printsLogs);
+  const evaluateFile = async (
+    sandbox: DeviceSandbox,
+    check?: (given: unknown) => void,
+  ): Promise<ReplicasDefinition> => {
     const given = await sandbox.load();
     if (given === undefined)
       throw definitionError(ref.path, "environment", "Write `export default defineReplicas({ ... })`.");
     check?.(given);
-    return typeof given === "function" ? await given(ref.options ?? {}) : (given as ReplicasDefinition);
+    if (typeof given !== "function") return given as ReplicasDefinition;
+    if (!check) return await given(ref.options ?? {});
+    const { options, describeUnread } = watchOptions(ref.options ?? {}, ref.path);
+    const definition: ReplicasDefinition = await given(options);
+    refuseUnreadOption(ref, describeUnread());
+    return definition;
   };
+  // Without `environment`, the definition's own top-level code sets up the test, for example by building the document from which all
+  // replicas start. So it must give the same result on each of them.
+  const evaluate: typeof evaluateFile = declaration
+    ? evaluateFile
+    : (sandbox, check) => runningReplica()!.runSetUp(() => runAsGuardedCode(() => evaluateFile(sandbox, check), false));
   const sample = await evaluateOffline(project, (sandbox) => evaluate(sandbox, checkOptions));
   checkDefinition(sample, ref.path, true);
   const late = SETUP_MEMBERS.find((member) => sample[member] !== undefined);
@@ -93,8 +112,7 @@ export async function loadDevices(
       project.printsLogs = false;
     },
     listMissingApis,
-    sharedPackages: project.sharedPackages,
-    adviseOn: (error) => adviseOnMissingGlobal(error, project),
+    adviseOn: (error) => declaration && adviseOnMissingGlobal(error, project),
   });
 }
 
@@ -135,6 +153,11 @@ async function evaluateOffline(
   if (outcome?.status === "fulfilled") return outcome.value;
   const error: unknown = outcome?.reason;
   if (error instanceof HarnessError) throw error;
+  if (!project.declaration) {
+    const reason = outcome ? messageOf(error).replace(/\.$/, "") : "its top-level code never ends";
+    const problem = `The definition cannot be loaded separately for each replica: ${reason}. ${SHARE_MODULES_ADVICE}`;
+    throw definitionError(project.path, "defineReplicas", problem, locateError(error));
+  }
   const problem =
     outcome === undefined || Object(error).cause instanceof NetworkError
       ? 'Top-level code waits for the server. Load that module in `create`: create: () => import("./app.js")'
@@ -162,6 +185,7 @@ function forwardToDevices(
       const sandbox = runningSandbox()!;
       sandbox.definition = await evaluate(sandbox);
       const app = await (sandbox.definition[member] as Member | undefined)?.(...args);
+      if (!sample.environment) return app;
       if (member !== "create" && member !== "load") sandbox.server.setApp(app);
       return Object(app) === app ? app : {};
     };
@@ -173,7 +197,7 @@ function forwardToDevices(
     ...forwardAll(sample, () => runningSandbox()!.definition),
     ...Object.fromEntries(starters.map((member) => [member, startWith(member)])),
     ...(restartsFromStorage && { save() {}, load: (_: unknown, context: AppContext) => create(context) }),
-    ...(sample.save && { restarts: sample.restarts ?? true }),
+    ...(sample.environment && sample.save && { restarts: sample.restarts ?? true }),
     create,
     actions: forwardAll(sample.actions, () => runningSandbox()!.definition.actions),
   };

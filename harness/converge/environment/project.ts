@@ -47,15 +47,11 @@ export class Project {
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
   /** True once the application has queried the DOM, which devices lack, and got null. Used to explain later exceptions. */
   hasQueriedDom = false;
-  /** The npm packages that replicas share, but that each would load separately if `separatesPackages` were true. */
-  readonly sharedPackages = new Set<string>();
-  private readonly separatesPackages: boolean;
   private readonly browserRoles: readonly Role[];
   private readonly rewrites: Readonly<Record<Role, Rewrite>>;
   private readonly targets = new Map<string, ImportTarget>();
 
-  constructor(path: string, declaration: Declaration | undefined, printsLogs: boolean, separatesPackages: boolean) {
-    this.separatesPackages = separatesPackages;
+  constructor(path: string, declaration: Declaration | undefined, printsLogs: boolean) {
     this.path = path;
     this.declaration = declaration;
     this.printsLogs = printsLogs;
@@ -86,9 +82,7 @@ export class Project {
 
   isShared(file: string): boolean {
     if (!IN_PACKAGE.test(file)) return file.startsWith(LIBRARY_FOLDER);
-    if (SHARED_PACKAGES.test(file) || (SLOW_TO_LOAD.test(file) && !STATEFUL_PACKAGES.test(file))) return true;
-    if (!this.separatesPackages) this.sharedPackages.add(packageNameOfFile(file));
-    return !this.separatesPackages;
+    return SHARED_PACKAGES.test(file) || (SLOW_TO_LOAD.test(file) && !STATEFUL_PACKAGES.test(file));
   }
 
   /**

@@ -22,6 +22,11 @@ export function describeHarm(
         cause: `No upload of ${value} succeeds${isAmbiguous ? `, although ${writer} keeps trying` : `, and ${writer} does not send it again`}.`,
         fix: isAmbiguous ? undefined : "Retry an upload until the server has acknowledged it.",
       };
+    case "conflict":
+      return {
+        title: "An edit was dropped after the server had reported a conflict",
+        cause: `The server refuses the upload of ${value} as a conflict, and ${writer} does not send it again.`,
+      };
     case "overwritten":
       return {
         title: "One device's upload replaced another's",

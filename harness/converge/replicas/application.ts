@@ -24,6 +24,8 @@ export interface Application {
   actions: readonly string[];
   /** Creates a sandbox for each replica. Undefined if the replicas share their modules and globals. */
   environment: Environment | undefined;
+  /** The same application with one copy of its modules, for a control run. Only without the `environment` option. */
+  withSharedModules?: Application;
   transfer: StateTransfer | undefined;
   /** Whether the network may drop messages that the application sends with `send`. */
   losesMessages: boolean;

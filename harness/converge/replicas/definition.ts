@@ -4,6 +4,7 @@ import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { readModuleSource } from "../../core/text-file.ts";
+import type { CrdtRef } from "../plan.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
 import type { Environment } from "./sandbox.ts";
@@ -34,6 +35,7 @@ const definitionSchema = z.object({
   environment: z.enum(["browser", "node"], 'must be "browser" or "node"').optional(),
   ...setupSchema.shape,
   restarts: z.boolean().optional(),
+  sharesModules: z.boolean().optional(),
   create: optionalFunction,
   actions: z
     .record(z.string(), functionSchema, "must be an object of functions")
@@ -74,6 +76,14 @@ export function definitionError(
   place = findOptionLine(path, member),
 ): UsageError {
   return new UsageError(`${place}: ${problem}`, { code: "BAD_ADAPTER" });
+}
+
+/** @param unread the clause of `watchOptions`, if the module has ignored an option */
+export function refuseUnreadOption(
+  { name, argument = name }: Pick<CrdtRef, "name" | "argument">,
+  unread: string | undefined,
+): void {
+  if (unread !== undefined) throw new UsageError(`${argument} ${unread}`, { code: "UNKNOWN_OPTION" });
 }
 
 /** Returns a sentence to append if an exception shows that the code expects a browser, and otherwise "". */
@@ -144,6 +154,8 @@ function findSyncOptionProblem(definition: ReplicasDefinition): OptionProblem | 
   for (const [member, partner] of OPTION_DEPENDENCIES) {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
+  if (definition.sharesModules && definition.environment)
+    return ["sharesModules", "With `environment`, each device has its own modules. Remove `sharesModules`."];
   if (definition.network?.repeatsRequests && !definition.server)
     return [
       "repeatsRequests",

@@ -165,7 +165,7 @@ export class DeviceCluster implements DeviceObserver {
     device.isUp = true;
     if (transfer?.prepare && !this.application.profile)
       await this.callAndWait(device, transfer.member, () => transfer.prepare!(device.app));
-    if (environment) await this.openSockets(device);
+    if (definition.environment) await this.openSockets(device);
     return device;
   }
 
@@ -212,7 +212,7 @@ export class DeviceCluster implements DeviceObserver {
     const advice = environment?.adviseOn(error);
     this.caughtError = error;
     if (advice) this.time.fail(definitionError(path, "environment", advice, locateError(error)));
-    else if (environment && error instanceof HarnessError) this.time.fail(error);
+    else if (this.application.definition.environment && error instanceof HarnessError) this.time.fail(error);
   }
 
   /** Stops a replica. Any later messages and exceptions from it are ignored. */
@@ -222,7 +222,7 @@ export class DeviceCluster implements DeviceObserver {
     device.isUp = false;
     this.isClosing = true;
     const isServer = this.world.hasServer && device.index === 0;
-    const isNodeServer = process.sandbox !== undefined && "listen" in Object(app);
+    const isNodeServer = process.sandbox?.isDevice && "listen" in Object(app);
     if (isUp && (isServer ? typeof Object(app).close === "function" && !isNodeServer : definition.close)) {
       const call: ApplicationCall = {
         name: "close",

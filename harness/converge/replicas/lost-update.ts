@@ -77,10 +77,22 @@ function areIndependent({ before, serial, alone }: ViewsByExecutionOrder): boole
   );
 }
 
-function keepsNeither({ concurrent, serial }: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
+function keepsNeither(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
+  const { concurrent, serial } = outcomes;
+  if (pair.some((_, side) => hasWonConflict(outcomes, side))) return false;
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
   const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
   return !showsAny(concurrent) && serial.every(([view]) => showsAny(view));
+}
+
+/**
+ * True if the result is this action's own effect, which the other action replaces in both sequential orders. The two then write the same
+ * data, as an undo and a concurrent edit do, and either may win.
+ */
+function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionOrder, side: number): boolean {
+  const [own, other] = [alone[side]!, alone[1 - side]!];
+  const isReplaced = serial.every(([view]) => !differsFromAll(view, other));
+  return isReplaced && differsFromAll(before, own) && !differsFromAll(concurrent, own);
 }
 
 /**

@@ -68,6 +68,8 @@ export interface Sandbox {
   /** Fires the events with which a browser announces that a page closes. */
   unload(): void;
   readonly printsLogs: boolean;
+  /** False if the definition has no `environment`. The replica then has its own modules and files, but Node's globals. */
+  readonly isDevice: boolean;
   /** The storage that survives a restart. */
   readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace };
 }
@@ -88,11 +90,12 @@ export interface Environment {
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
   listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]>;
-  /** The npm packages whose module state all replicas share, if the definition has no `environment` option. */
-  readonly sharedPackages: ReadonlySet<string>;
   /** Silences the devices' `console` from now on. */
   hideLogs(): void;
 }
+
+export const SHARE_MODULES_ADVICE =
+  "If top-level code must run only once, and no module keeps a replica's state, add `sharesModules: true`.";
 
 /** The error that a client's `api` call throws if its request or response is lost. A failed `fetch` has it as its `cause`. */
 export class NetworkError extends Error {

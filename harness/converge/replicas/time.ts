@@ -4,6 +4,7 @@ import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { timersById } from "../../simulation/time/timers.ts";
 import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
+import { START_MS } from "../schedule/schedule.ts";
 import type { Sandbox } from "./sandbox.ts";
 
 let currentReplica: ReplicaProcess | undefined;
@@ -130,6 +131,8 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   private readonly seed: number;
   private readonly numbers = new Random();
   private seededAt = -1;
+  /** Present while the test's set-up code runs. `pauses` counts the application's modules that are loading meanwhile. */
+  private setUp: { numbers: Random; pauses: number } | undefined;
 
   /** @param clock the replica's wall clock at virtual time 0. Clock faults change it */
   constructor(name: string, time: ReplicaVirtualTime, clock: { ms: number }, seed: number) {
@@ -144,13 +147,33 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
     setSimulation(this);
   }
 
+  /** Runs `work` with a clock and random numbers that are the same on every replica. */
+  async runSetUp<Value>(work: () => Promise<Value>): Promise<Value> {
+    this.setUp = { numbers: new Random().seed(0, 0), pauses: 0 };
+    try {
+      return await work();
+    } finally {
+      this.setUp = undefined;
+    }
+  }
+
+  /** During `runSetUp`, restores the replica's own clock and random numbers until the returned function is called. */
+  pauseSetUp(): (() => void) | undefined {
+    const { setUp } = this;
+    if (!setUp) return undefined;
+    setUp.pauses++;
+    return () => void setUp.pauses--;
+  }
+
   override wallMs(): number {
+    if (this.setUp?.pauses === 0) return START_MS;
     const { time } = this;
     if (currentReplica === this) time.hadClockReads = true;
     return Math.floor(this.clock.ms + (time.stopsWallClocks ? 0 : time.nowMs));
   }
 
   random(): number {
+    if (this.setUp?.pauses === 0) return this.setUp.numbers.fraction();
     const { stepId } = this.time;
     this.time.hadRandom = true;
     if (this.seededAt !== stepId) this.numbers.seed(this.seed, stepId);

@@ -31,6 +31,8 @@ export interface ValueTrace {
 }
 
 const SERVER = 0;
+/** The texts of the statuses 409 and 412. The same request would only be refused again. */
+const CONFLICTS: readonly (string | undefined)[] = ["Conflict", "Precondition Failed"];
 
 /**
  * What can happen to a written value, in order of priority for the report. "not forwarded" is last, because a server may deliberately
@@ -39,6 +41,7 @@ const SERVER = 0;
 const FATES: readonly HarmedValue["fate"][] = [
   "unsent",
   "upload lost",
+  "conflict",
   "overwritten",
   "resurrected",
   "tie",
@@ -158,8 +161,13 @@ function traceWrite(
   if (carriers.every(({ step }) => step.kind === "lose"))
     return trace("upload lost", [carriers.at(-1), "never sent again"]);
   const upload = hasServer ? carriers.find((line) => reaches(SERVER)(line) && !line.request?.wasRejected) : undefined;
-  if (hasServer && !upload)
-    return markAmbiguous(trace("upload lost", [carriers.at(-1)]), carriers.at(-1)!.step.kind === "exchange");
+  if (hasServer && !upload) {
+    const last = carriers.at(-1)!;
+    const keepsTrying = last.step.kind === "exchange";
+    const conflict = lines.find(({ request, step }) => request === last.request && CONFLICTS.includes(step.refused));
+    if (conflict && !keepsTrying) return trace("conflict", [last], [conflict]);
+    return markAmbiguous(trace("upload lost", [last]), keepsTrying);
+  }
   const overwrite = upload && shownBy === undefined && findOverwrite(lines, upload, value);
   if (overwrite) {
     // A condition does not help a device that already sends one, or that had downloaded the value before it overwrote it.

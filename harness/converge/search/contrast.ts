@@ -2,6 +2,7 @@
 // in which the two runs differ.
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { type ComparedStep, findFirstDifference } from "../../search/contrast.ts";
+import { listGeneratedStrings, listWrittenValues } from "../replicas/copy.ts";
 import { StepLog } from "../replicas/step-log.ts";
 import { listDifferences } from "../replicas/view-differences.ts";
 import { type Task, wait } from "../task.ts";
@@ -21,6 +22,8 @@ interface ShownView extends ComparedStep {
 interface ObservedRun {
   hasFailed: boolean;
   views: ShownView[];
+  /** The generated values that the steps of the report name. */
+  written: string[];
   /** For each recorded step: its position among the steps of the report, or -1 if the report omits it. */
   positions: number[];
 }
@@ -35,7 +38,7 @@ export function* contrastWithPassingRun(runner: Runner, recording: Recording): T
   for (const at of candidates.slice(0, MAX_TRIES)) {
     const passing = yield* observe(runner, { ...recording, steps: recording.steps.toSpliced(at, 1) });
     if (passing.hasFailed) continue;
-    const view = compareViews(failing.views, passing.views);
+    const view = compareViews(failing.views, cutAtUnknownValue(passing.views, failing.written));
     return { step: failing.positions[at]!, event: recording.steps[at]!.event, view };
   }
   return undefined;
@@ -44,7 +47,7 @@ export function* contrastWithPassingRun(runner: Runner, recording: Recording): T
 function* observe(runner: Runner, recording: Recording): Task<ObservedRun> {
   if (!runner.world.adapter.application) {
     const hasFailed = (yield* wait(runner.replay(recording))) !== undefined;
-    return { hasFailed, views: [], positions: [...recording.steps.keys()] };
+    return { hasFailed, views: [], written: [], positions: [...recording.steps.keys()] };
   }
   const stepLog = new StepLog();
   const starts: number[] = [];
@@ -65,8 +68,16 @@ function* observe(runner: Runner, recording: Recording): Task<ObservedRun> {
   return {
     hasFailed: failure !== undefined,
     views,
+    written: listGeneratedStrings(steps.map(({ text }) => text)),
     positions: firstSteps.map((step) => (step ? steps.indexOf(step) : -1)),
   };
+}
+
+/** A passing run continues beyond the failing step. The report has no step that wrote the values from there on. */
+function cutAtUnknownValue(views: readonly ShownView[], written: readonly string[]): readonly ShownView[] {
+  const known = [...written, ...listGeneratedStrings(views[0]?.view)];
+  const end = views.findIndex(({ view }) => listWrittenValues(view).some((value) => !known.includes(value)));
+  return end < 0 ? views : views.slice(0, end);
 }
 
 function compareViews(

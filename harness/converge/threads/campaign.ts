@@ -5,7 +5,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
-import type { Warning } from "../../verdict/warnings.ts";
+import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { BACKLOG_INDEX } from "../schedule/schedule.ts";
 import type { Counterexample } from "../search/counterexample.ts";
@@ -23,7 +23,6 @@ import { type ReportedFailure, reportFailures, shrinkTimeMs } from "./failures.t
 import { withOpenPool } from "./open-pool.ts";
 import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
-import { runModuleControl } from "./shared-module-check.ts";
 import { graceMsOf, warnOfOverrun } from "./time-limit.ts";
 
 interface CampaignOptions {
@@ -62,11 +61,6 @@ export interface CampaignReport {
   wasStarved: boolean;
   /** The shrunk counterexamples to report, shortest first. */
   failures: readonly ReportedFailure[];
-  /**
-   * The result of rerunning some schedules with separate module instances per replica. Set only if it differs from the search's
-   * result.
-   */
-  withSeparateModules?: "passed" | "failed" | undefined;
   warnings?: readonly Warning[];
 }
 
@@ -153,11 +147,21 @@ export class Campaign {
       }),
     };
     if (!facts.actions || signal?.aborted || broken.length > 0) return report;
-    const search = { schedules: this.coverage.schedules, elapsedMs, failed: this.found.best };
-    const { outcome, warning } = await runModuleControl(pool.threads[0]!, this.ref, this.plan, search);
+    const ofModules = await this.warnOfModuleState(pool.threads[0]!);
     const afterMs = performance.now() - this.startedMs - elapsedMs;
     const overrun = warnOfOverrun(this.plan, { loadMs: this.startedMs - this.createdMs, searchMs: elapsedMs, afterMs });
-    return { ...report, withSeparateModules: outcome, warnings: [...(warning ? [warning] : []), ...overrun] };
+    return { ...report, warnings: [...ofModules, ...overrun] };
+  }
+
+  /** Says if the failures need separate modules. Only the user knows whether that state is the application's or the test's. */
+  private async warnOfModuleState(thread: PooledThread): Promise<Warning[]> {
+    const indexes = this.found.best.map(({ index }) => index);
+    // A control run that throws or hangs shows nothing about the failures.
+    if (indexes.length === 0 || !(await thread.call("passesWithSharedModules", indexes).catch(() => false))) return [];
+    const text =
+      "the failing schedules pass if the replicas share their module-level variables, which real devices do not. " +
+      "If those variables only set up the test, add `sharesModules: true`.";
+    return [warning("converge: passes with shared modules", text)];
   }
 
   /**
@@ -176,8 +180,10 @@ export class Campaign {
       // process.
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
       const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
+      // Time spent waiting for a CPU does not count, so that a busy machine gives up at the same depth as an idle one.
+      const workedMs = elapsedMs - (now.waitedMs - before.waitedMs) / threads.length;
       const lacksSchedules =
-        this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && elapsedMs < MAX_DEFAULT_SEARCH_MS;
+        this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && workedMs < MAX_DEFAULT_SEARCH_MS;
       if (!lacksProcessorTime && !lacksSchedules) return false;
       if (elapsedMs >= MAX_EXTENDED_SEARCH_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;

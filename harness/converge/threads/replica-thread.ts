@@ -92,7 +92,7 @@ export async function startWorkerThread(
       const number = ++calls;
       running = number;
       const isSetUp = name === "open" || name === "narrow";
-      const isLoading = (isSetUp || name === "separateModules") && stepDeadlineMs !== undefined;
+      const isLoading = isSetUp && stepDeadlineMs !== undefined;
       const stopWatchdog = startWatchdog(
         heartbeat,
         isLoading ? Math.max(stepDeadlineMs, LOAD_DEADLINE_MS) : stepDeadlineMs,

@@ -9,7 +9,7 @@ import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts
 import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import { withStorageErrors, writeAllBytes } from "../../core/storage-error.ts";
 import type { Warning } from "../../verdict/warnings.ts";
-import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
+import { loadAdapter } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import {
   NOTHING_PROBED,
@@ -53,7 +53,7 @@ import { Coverage, type CoverageNumbers, SITUATION_KEYS, type SituationKey } fro
 import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
-import type { PreparedAdapter } from "../world/replica.ts";
+import { type PreparedAdapter, withOverrides } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
 import type { World } from "../world/world.ts";
 import { graceMsOf } from "./time-limit.ts";
@@ -135,25 +135,17 @@ export class ReplicaWorker {
     return this.narrow(probed);
   }
 
-  /**
-   * Reloads the application so that each replica has its own instances of its modules, and optionally of its packages. Returns false
-   * if that is unnecessary or impossible.
-   */
-  async separateModules(ref: CrdtRef, separatesPackages: boolean): Promise<boolean> {
-    const { profile, definition } = this.adapter!.application ?? {};
-    // Separate modules require patching globals, which is not allowed in the caller's thread.
-    if (!profile || definition!.environment || !this.ownsThread) return false;
-    const loaded = await loadWithSeparateModules(ref, separatesPackages);
-    // Reuse the application's profile, so that each schedule index generates the same steps as in the search.
-    loaded.application!.profile = profile;
-    this.close();
-    this.adapter = loaded as PreparedAdapter;
+  /** Whether these failed schedules pass if the replicas share their modules, so that a module-level variable is involved. */
+  async passesWithSharedModules(indexes: readonly number[]): Promise<boolean> {
+    const { withSharedModules, profile } = this.adapter!.application!;
+    if (!withSharedModules) return false;
+    // The same profile makes each index generate the same steps as in the search.
+    const shared = withOverrides(this.adapter!, { application: { ...withSharedModules, profile: profile! } });
+    const chunks = new ChunkRunner(shared, this.plan!, this.heartbeat);
+    for (const first of indexes) {
+      if ((await chunks.run({ first, stride: 1, count: 1 })).found.best.length > 0) return false;
+    }
     return true;
-  }
-
-  /** Lists the npm packages that replicas still share after `separateModules`, but would not share with the `environment` option. */
-  listSharedPackages(): string[] {
-    return [...(this.adapter!.application?.environment?.sharedPackages ?? [])];
   }
 
   probe(): Promise<ProbeResult> {

@@ -49,6 +49,8 @@ export interface LoaderHost {
   /** Redirects an import to another file, or supplies its exports. Returns undefined to resolve the import as usual. */
   redirect?(name: string, from: string, way: "import" | "require"): Found | undefined;
   findRewrite?(file: string): Rewrite | undefined;
+  /** Called before a module's top-level code runs. The returned function is called once that code has finished. */
+  beginEvaluation?(file: string): (() => void) | undefined;
 }
 
 type Found = { file: string } | { exports: unknown };
@@ -443,6 +445,7 @@ export class Loader {
     const importer = (name: string) => this.import(String(name), inner);
     const resolve = (name: string) => pathToFileURL(resolveFile(name, file)).href;
     const meta = { main: module === this.main };
+    const end = this.host.beginEvaluation?.(file);
     try {
       module.evaluated = evaluate.call(
         exports,
@@ -460,6 +463,9 @@ export class Loader {
     } catch (error) {
       this.modules.delete(file);
       throw error;
+    } finally {
+      if (end && module.evaluated instanceof Promise) module.evaluated.then(end, end);
+      else end?.();
     }
     module.loaded = true;
     disableMaintenanceNotices(file, module.exports);

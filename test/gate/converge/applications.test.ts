@@ -67,7 +67,7 @@ test.each([
   ["noObject", "create:", "must return an object"],
   ["shared", "create:", "the replicas share storage"],
   ["file", "file:", "waits for a file"],
-  ["leak", "leak:", "Add `close`"],
+  ["leak", "too many databases", "Add `close`"],
 ])("the invalid replicas definition '%s' exits with 64 and names its source line", async (kind, line, words) => {
   const error = await search("apps/odd", { kind }).catch((thrown) => thrown);
   expect(error).toMatchObject({ exitCode: 64, message: expect.stringContaining(words) });

@@ -18,6 +18,7 @@ const definePaging = (pageSize, isBroken, more = "") => ({
       for (const tag of page) app.tags.add(tag);
       Object.assign(app, { cursor, outbox: app.outbox.slice(sent.length) });
     },
+    invisibleActions: ["look"],
     actions: {
       look() {},
       tag(app, pick) {

@@ -91,9 +91,14 @@ test("using an unsupported browser API with a working fallback gives a warning, 
     SERVER,
     {},
     {},
-    "try { caches.open('a'); } catch {} try { Deno.env; } catch {} typeof Worker;",
+    "try { matchMedia('print'); } catch {} try { Deno.env; } catch {} typeof Worker;",
   );
-  expect(run).toMatchObject({ ...PASSED, warnings: [expect.stringContaining(":2 uses caches,")] });
+  expect(run).toMatchObject({ ...PASSED, warnings: [expect.stringContaining(":2 uses matchMedia,")] });
+});
+
+test("the verdict is UNKNOWN if only the fallback of an API that carries data was tested", async () => {
+  const run = await searchBrowser(SERVER, {}, {}, "try { caches.open('a'); } catch {}");
+  expect(run).toMatchObject({ status: "unknown", statusReason: expect.stringContaining(":2 uses caches,") });
 });
 
 const COUNTER = "let count = 0; exports.uniqueId = () => ++count;";
@@ -102,34 +107,3 @@ test("simulated devices do not share lodash's module state", async () => {
   const head = 'import { uniqueId } from "lodash"; assert.equal(uniqueId(), 1);';
   expect(await searchBrowser(SERVER, {}, { "node_modules/lodash/index.js": COUNTER }, head)).toMatchObject(PASSED);
 });
-
-test.each([
-  [
-    "warns if a package's shared state is the cause",
-    "",
-    "owners.get() === app",
-    "passed",
-    [/in the replicas' packages \(owners\)/],
-  ],
-  ["does not blame shared package state for the app's own bug", "", "false", undefined, []],
-  [
-    "has a warning if the replicas cannot get separate copies of their packages",
-    'require("child_process").execSync("true");',
-    "false",
-    undefined,
-    [/packages \(owners\), which may cause/],
-  ],
-])(
-  "when a sync app fails while its replicas share npm module instances, the result %s",
-  async (_, onLoad, check, outcome, warnings) => {
-    const run = await searchFiles({
-      "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,
-      "replicas.mjs": defineTags(
-        `create: () => owners.set({}), check: (tags, app) => Object.keys(tags).length < 1 || ${check}`,
-        'import owners from "owners";',
-      ),
-    });
-    expect(run).toMatchObject({ status: "failed", crdt: { withSeparateModules: outcome } });
-    expect(run.warnings).toEqual(warnings.map((pattern) => expect.stringMatching(pattern)));
-  },
-);

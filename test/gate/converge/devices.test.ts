@@ -100,6 +100,7 @@ test("simulated devices support cookies, redirects, binary data and online event
         })();
         return app;
       },
+      invisibleActions: ["whileOffline"],
       actions: { tag(app, pick) { app[pick.fresh()] = 1; push(); }, whileOffline: (_, pick) => pick(navigator.onLine ? [] : [1]) }`,
       ),
     },

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { convergeHeadline } from "../../../reports/summary/converge.ts";
 import { search } from "../../fixtures/converge/search-fixture.ts";
 
 const DAY_MS = 86_400_000;
@@ -48,16 +47,3 @@ test("a deleted row that an upsert recreates with only the edited field is repor
   expect(causes).toMatchObject([{ oracle: "CONCURRENT-LOSS", expected: expect.stringContaining('[id="v1"].owner') }]);
   expect((await search("apps/rows", { losesNoUpdate: true }, { schedules: 200 })).status).toBe("passed");
 });
-
-test.each([
-  [{}, "passed", "failed"],
-  [{ observes: true }, "passed", undefined],
-  [{ observes: true, keepsIdInModule: true }, "failed", "passed"],
-])(
-  "the convergence search reruns an app with separate modules per replica if shared modules may affect its verdict (%o: verdict %s, rerun %s)",
-  async (options, status, control) => {
-    const run = await search("apps/module-clock", options, { schedules: 8 });
-    expect([run.status, run.crdt.withSeparateModules]).toEqual([status, control]);
-    expect(convergeHeadline(run).includes("`environment")).toBe(control !== undefined);
-  },
-);
