@@ -40,6 +40,8 @@ export interface ReportDocument {
 export interface TerminalSummary {
   /** The measurements, printed compactly between the run's description and its verdict. */
   figures: readonly ReportBlock[];
+  /** Further groups of blocks between the measurements and the verdict, each after an empty line. */
+  groups?: readonly (readonly ReportBlock[])[];
   /** True: a run that did not pass prints this summary too, unless it was interrupted. */
   isForEveryVerdict?: boolean;
   /** Caveats printed below the verdict, such as what the run did not test. */
@@ -133,4 +135,11 @@ export interface VerdictWording {
   reason: string | undefined;
   /** The suggested fix. */
   fix?: string | undefined;
+  next?: NextStep | undefined;
+}
+
+/** What the reader should do about a verdict. */
+export interface NextStep {
+  text: string;
+  command?: string;
 }

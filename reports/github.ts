@@ -6,7 +6,7 @@ import { listComparedDefects, listDefects } from "./defects/list.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { readLineNumber } from "./evidence/source.ts";
 import { escapeAndTruncate } from "./format.ts";
-import { formatMetricWithChange } from "./summary/compare.ts";
+import { describeRowBriefly, listComparisonRows } from "./summary/compare-rows.ts";
 import { matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { verdictWordingOf } from "./summary/verdict.ts";
 
@@ -57,34 +57,20 @@ function matrixAnnotations(result: MatrixResult): Annotation[] {
 
 function compareAnnotations(result: CompareResult): Annotation[] {
   const hasDefects = listComparedDefects(result).length > 0;
-  const broken = result.correctness
-    .filter(({ fails, change }) => fails && !(hasDefects && change === "appeared"))
-    .map(
-      ({ group, what, base, head }): Annotation => ({
-        level: "error",
-        title: `${group}: ${what}`,
-        message: `base: ${base}, head: ${head}`,
-      }),
-    );
-  const regressed = result.metrics
-    .filter(({ gated, verdict }) => gated && verdict === "regressed")
-    .map(
-      (metric): Annotation => ({
-        level: "error",
-        title: `Regressed: ${metric.name}`,
-        message: formatMetricWithChange(metric),
-      }),
-    );
-  return [...broken, ...regressed];
+  return listComparisonRows(result)
+    .filter(({ word, failure }) => word === "worse" && !(hasDefects && failure?.change === "appeared"))
+    .map((row) => ({ level: "error", title: `Worse: ${row.name}`, message: describeRowBriefly(row) }));
 }
 
 /** Creates the GitHub annotation for a run's verdict. A passing run gets none. */
 function verdictAnnotations(result: Result): Annotation[] {
   const { kind, status } = result;
   if (status === "passed") return [];
-  const { headline, reason = "", fix = "" } = verdictWordingOf(result);
+  const { headline, reason = "", fix = "", next } = verdictWordingOf(result);
   const level = status === "failed" ? "error" : "warning";
-  const message = [headline, reason, fix, `Run it again: ${result.replay}`].filter((part) => part !== "").join(" ");
+  const message = [headline, reason, fix, next?.text, next?.command ?? `Run it again: ${result.replay}`]
+    .filter(Boolean)
+    .join(" ");
   return [{ level, title: `Holdfast ${kind}: ${status}`, message }];
 }
 

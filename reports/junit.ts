@@ -8,7 +8,7 @@ import type { BuiltInReporter } from "./document.ts";
 import { formatBenchmarkRatio, groupBenchmarks } from "./documents/bench.ts";
 import { buildReportDocument } from "./documents/registry.ts";
 import { escapeAndTruncate, escapeXml, formatValueWithUnit } from "./format.ts";
-import { formatChangeWithInterval, metricsToShow } from "./summary/compare.ts";
+import { describeRowBriefly, isFigureRow, listComparisonRows } from "./summary/compare-rows.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { describeFaultsPerSchedule } from "./summary/coverage.ts";
 import { type MatrixCellStatusImpact, matrixCellStatusImpacts } from "./summary/matrix.ts";
@@ -116,25 +116,16 @@ function mutantCase(crdt: ConvergeCrdt): TestCase {
 
 /** Builds a comparison's JUnit test cases: one for each violation, and for each metric that was tested or looks worse. */
 function compareSuites(result: CompareResult): TestSuite[] {
-  const metrics = metricsToShow(result.metrics).map((metric): TestCase => {
-    if (metric.verdict === "regressed") {
-      return {
-        name: metric.name,
-        outcome: { kind: "failure", type: "regressed", message: formatChangeWithInterval(metric) },
-      };
-    }
-    if (metric.verdict === "inconclusive") {
-      return {
-        name: metric.name,
-        outcome: {
-          kind: "skipped",
-          type: "inconclusive",
-          message: `${formatChangeWithInterval(metric)}: ${metric.note ?? ""}`,
-        },
-      };
-    }
-    return { name: metric.name };
-  });
+  const metrics = listComparisonRows(result)
+    .filter(isFigureRow)
+    .filter(({ metric }) => metric.gated || metric.looksWorse)
+    .map((row): TestCase => {
+      const { name, verdict, note } = row.metric;
+      const message = describeRowBriefly(row);
+      if (verdict === "regressed") return { name, outcome: { kind: "failure", type: verdict, message } };
+      if (verdict !== "inconclusive") return { name };
+      return { name, outcome: { kind: "skipped", type: verdict, message: `${message}: ${note ?? ""}` } };
+    });
   const correctness = result.correctness.map(({ group, what, change, base, head, fails }): TestCase => {
     const name = `${group}: ${what}`;
     if (!fails && change !== "unknown") return { name };

@@ -41,12 +41,14 @@ const commentMark = "<!-- holdfast compare -->\n";
 function renderDocument(result: Result, document: ReportDocument): { head: string; rest: string } {
   const { defects = [], setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
   const properties = propertyTableOf(result, document);
-  const { word, headline, reason, fix } = verdictWordingOf(result);
+  const { word, headline, reason, fix, next } = verdictWordingOf(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
   const head = [
     `## ${sign} ${word ?? result.status}: ${inline(headline, 800)}`,
     reason === undefined ? "" : inline(reason, 1000),
     fix === undefined ? "" : `**What helps:** ${inline(fix, 1000)}`,
+    next ? `**Next:** ${inline(next.text, 1000)}` : "",
+    next?.command ? codeBlock(escapeAndTruncate(next.command, 2000), "sh") : "",
     ...defects.slice(0, 1).map(renderDefectBody),
     renderDefects(defects.slice(1)),
     `<sub>${inline(setting, 400)}</sub>`,

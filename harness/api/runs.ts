@@ -5,7 +5,8 @@ import { fileURLToPath } from "node:url";
 import { describeFailingStep } from "../../reports/summary/converge.ts";
 import type { SERVICE_OPTIONS } from "../commands/app/virtual/read-options.ts";
 import { compareOptionTable, makeCompareRequest, makeInterleavedCompareRequest } from "../commands/compare/request.ts";
-import { compareStoredResults, runInterleavedComparison } from "../commands/compare/run.ts";
+import { runInterleavedComparison } from "../commands/compare/run.ts";
+import { compareStoredResults } from "../commands/compare/stored.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
 import { commonOptions, type knownFindingsOptions } from "../commands/config/common-options.ts";
 import { userModulePath } from "../commands/converge/emit-test.ts";
@@ -261,15 +262,16 @@ export type ComparedSide = Result | string;
 
 /**
  * Compares two results as `harness compare` does, or runs two configurations in turns (`run: true`).
+ * With a list as `base`, the newest of all runs is judged against the others.
  * Resolves with the comparison whatever its verdict is. Rejects with `UsageError` where two results are not comparable.
  */
 export async function compare(
-  base: ComparedSide,
+  base: ComparedSide | readonly ComparedSide[],
   head: ComparedSide,
   given: CompareRunOptions = {},
 ): Promise<CompareResult> {
   givenOptions(given, "compare");
-  const sides = [base, head].map((side) => (typeof side === "string" ? side : comparedResult(side)));
+  const sides = [base, head].flat().map((side) => (typeof side === "string" ? side : comparedResult(side)));
   const folder = mkdtempSync(join(tmpdir(), "holdfast-compare-"));
   try {
     const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));

@@ -38,6 +38,18 @@ const differenceSchema = z.object({
 /** `inconclusive`: the rounds were too few or too noisy to say whether something changed. */
 const metricVerdictSchema = z.enum(["improved", "unchanged", "regressed", "inconclusive"]);
 
+/** What decides a figure. reports/compare/rules.ts explains each kind. */
+const evidenceSchema = z.enum([
+  "count",
+  "exact",
+  "best case",
+  "long use",
+  "benchmark",
+  "rounds",
+  "round by round",
+  "no reference",
+]);
+
 const comparedMetricSchema = z.object({
   name: z.string(),
   /** The name of the lock, CRDT or benchmark that the metric measures. */
@@ -53,6 +65,11 @@ const comparedMetricSchema = z.object({
   /** The metric's median over the rounds or, for stored `converge` runs, its rate over the whole run. */
   base: z.number().nullable(),
   head: z.number().nullable(),
+  /** The base's value, corrected for the speed of the head's machine. Absent if it needs no correction. */
+  expected: z.number().optional(),
+  evidence: evidenceSchema.optional(),
+  /** The factor by which noise or another machine widened the limit, which is 1 + `threshold`. Absent: 1. */
+  margin: z.number().optional(),
   /** The metric's value in each round or pair of rounds. */
   baseRounds: z.array(z.number()),
   headRounds: z.array(z.number()),
@@ -160,6 +177,29 @@ const correctnessSchema = z.object({
   blocks: z.boolean().optional(),
 });
 
+/** One figure over the runs of a trend. */
+const trendFigureSchema = z.object({
+  /** The `name` and `metric` of the figure in `metrics`. */
+  name: z.string(),
+  metric: z.string(),
+  /** The value in each run, corrected for the speed of the newest run's machine. null: not measured. */
+  values: z.array(z.number().nullable()),
+  /** For a figure that got worse: the index of the run in which that began. */
+  beganAt: z.int().optional(),
+  /** True if it got worse over several runs, and not in one step. */
+  isGradual: z.boolean().optional(),
+});
+
+const trendSchema = z.object({
+  /** All compared runs, oldest first. The last one is the head. */
+  runs: z.array(z.object({ id: z.string(), label: z.string(), startedAt: z.string(), commit: z.string().optional() })),
+  figures: z.array(trendFigureSchema),
+  /** The number of defects in each run. */
+  defects: z.array(z.int()),
+  /** The index of the run since which every run has had the head's new failures. */
+  failuresBeganAt: z.int().optional(),
+});
+
 export const compareResultSchema = z.object({
   ...commonResultFields,
   kind: z.literal("compare"),
@@ -173,6 +213,8 @@ export const compareResultSchema = z.object({
   paired: z.boolean(),
   /** True if base and head both ran in virtual time with the same seed, so that machine speed cannot affect the comparison. */
   simulated: z.boolean().optional(),
+  /** True if a run fell back to virtual time, so that speed was not compared. */
+  lacksRedis: z.boolean().optional(),
   /** The numbers of base and head rounds that were compared, and the number needed to detect a regression. */
   rounds: z.object({ base: z.int(), head: z.int(), needed: z.int() }),
   /** Whether a second batch of interleaved base and head rounds confirmed the regression. Null if there was no second batch. */
@@ -190,6 +232,14 @@ export const compareResultSchema = z.object({
   calibration: z
     .array(z.object({ name: z.string(), metric: z.string(), noise: z.number(), threshold: z.number() }))
     .optional(),
+  /** Present if three or more runs were compared. Each metric then has the base of the comparison that decided it. */
+  trend: trendSchema.optional(),
+  /** The number of interleaved pairs that `--settle` ran, and the names of the metrics that they decided. */
+  settled: z.object({ pairs: z.int(), figures: z.array(z.string()) }).optional(),
+  /** For an unclear result: the command that settles it. */
+  settleWith: z.string().optional(),
+  /** For a slowdown: the options with which the same runs pass. */
+  acceptWith: z.string().optional(),
   verdict: z.enum(["broke", "regressed", "improved", "unchanged", "inconclusive"]),
   warnings: z.array(z.string()),
 });
@@ -203,3 +253,6 @@ export type ComparedLock = z.infer<typeof comparedLockSchema>;
 export type CorrectnessChange = z.infer<typeof correctnessSchema>;
 export type MetricNoiseCalibration = NonNullable<z.infer<typeof compareResultSchema>["calibration"]>[number];
 export type CompareResult = z.infer<typeof compareResultSchema>;
+export type FigureEvidence = z.infer<typeof evidenceSchema>;
+export type Trend = z.infer<typeof trendSchema>;
+export type TrendFigure = z.infer<typeof trendFigureSchema>;

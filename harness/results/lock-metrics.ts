@@ -172,7 +172,8 @@ function costsOf(call: "acquire" | "release"): MachineIndependentMetric[] {
       label: `Round trips per ${call}`,
       explains: `${call}.p50`,
       read: ({ costs }) => costs?.[call].roundTrips,
-      describeChange: (head, base) => `${call} now takes ${head} round trips instead of ${base}`,
+      describeChange: (head, base) =>
+        `${call} now takes ${head} round trip${head === "1" ? "" : "s"} instead of ${base}`,
     },
     {
       ...common,
@@ -188,7 +189,8 @@ function costsOf(call: "acquire" | "release"): MachineIndependentMetric[] {
       name: `${call}.commands`,
       label: `Commands per ${call}`,
       read: ({ costs }) => costs?.[call].commands,
-      describeChange: (head, base) => `${call} now runs ${head} Redis commands instead of ${base}`,
+      describeChange: (head, base) =>
+        `${call} now runs ${head} Redis command${head === "1" ? "" : "s"} instead of ${base}`,
     },
   ];
 }

@@ -12,6 +12,7 @@ import {
   ranOnSameMachineType,
   THRESHOLD_WIDENING_FACTORS,
 } from "./lock-rules.ts";
+import { nearestPrediction, predictOnHeadMachineMs } from "./machine-speed.ts";
 import { MIN_LATENCY_CHANGE_MS } from "./series.ts";
 
 /** Raising the threshold of one of these metrics accepts a slower lock, so the best case then fails only by its own threshold. */
@@ -36,13 +37,15 @@ export function compareBestCases(
     const { name, label, unit, read } = metric;
     const [baseMs, headMs] = sides.map(read);
     if (baseMs === undefined || headMs === undefined) return [];
-    const leastMs = Math.min(...predictMs(withoutNoiseMs(baseMs, base), base, head));
-    const mostMs = Math.max(...predictMs(baseMs, base, head));
+    const predictMs = (ms: number) => predictOnHeadMachineMs(ms, base.referenceMs, head.referenceMs);
+    const leastMs = Math.min(...predictMs(withoutNoiseMs(baseMs, base)));
+    const mostMs = Math.max(...predictMs(baseMs));
+    const expected = nearestPrediction(headMs, predictMs(baseMs));
     const interval = [withoutNoiseMs(headMs, head) / mostMs, headMs / leastMs] as const;
     const threshold = thresholds[name] ?? Math.max(metric.threshold, MIN_LATENCY_CHANGE_MS / mostMs);
     const divisors = { base: base.referenceMs, head: head.referenceMs };
     const row = judgeChange(
-      { metric: name, name: label, unit, base: baseMs, head: headMs, divisors, interval },
+      { metric: name, name: label, unit, base: baseMs, head: headMs, divisors, expected, interval },
       threshold,
       margin,
     );
@@ -70,12 +73,3 @@ export function compareBestCases(
 }
 
 const withoutNoiseMs = (ms: number, { p50Ms, noiseMs = 0 }: BestCaseCost): number => Math.max(p50Ms, ms - noiseMs);
-
-/**
- * Predicts a time of the base's lock on the head's machine, in two ways. What a lock needs beyond two PINGs either scales with the
- * machine (round trips) or is fixed (sleeps), and one run cannot tell which.
- */
-const predictMs = (ms: number, base: BestCaseCost, head: BestCaseCost): [scaled: number, fixed: number] => [
-  (ms * head.referenceMs) / base.referenceMs,
-  ms < base.referenceMs ? ms : ms - base.referenceMs + head.referenceMs,
-];

@@ -2,7 +2,7 @@ import type { ComparedLock, LockHeadlineMetrics } from "../../harness/results/co
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainBaseline } from "../summary/lock.ts";
 import { pairBaseAndHeadLocks } from "./losses.ts";
-import { findBenchmarks, hasSameThroughputMethod } from "./without-best-case.ts";
+import { findBenchmarks, hasSameThroughputMethod } from "./round-timings.ts";
 
 /**
  * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which are plotted

@@ -20,7 +20,6 @@ import {
   type OptionEqualityCheck,
   userThresholdOfMetric,
 } from "./judge.ts";
-import { compareCountMetrics, prefixMetricsWithLockName } from "./lock-rules.ts";
 import {
   isMeasuredInBothRuns,
   isSameHoldfastBuild,
@@ -34,11 +33,12 @@ import {
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
+import { hasSameThroughputMethod } from "./round-timings.ts";
+import { applyLockRules } from "./rules.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
 import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
 import { compareSpeedOfStoredRuns } from "./stored-speed.ts";
 import { decideComparisonVerdict, isAdjustedForMachineSpeed } from "./verdict.ts";
-import { hasSameThroughputMethod } from "./without-best-case.ts";
 
 /** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */
 export type CompareMeta = Pick<
@@ -75,7 +75,7 @@ export function compareResults(
   const timings = options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options);
   const metrics = [
     ...pairBaseAndHeadLocks(base, head).flatMap((sides) =>
-      prefixMetricsWithLockName(compareCountMetrics(sides, options.thresholds), sides),
+      applyLockRules(sides, options.thresholds, { isTiming: false }),
     ),
     // Virtual time can show that a lock waits longer, but not that it is as fast as before.
     ...timings.filter(({ verdict }) => !lacksRedis || (simulated && verdict === "regressed")),
@@ -120,6 +120,7 @@ export function compareResults(
     confirmed: null,
     metrics: metrics.toSorted(byWeight),
     correctness,
+    lacksRedis: lacksRedis || undefined,
     leftOut: leftOut.length > 0 ? leftOut : undefined,
     locks: base.kind === "lock" && head.kind === "lock" ? listComparedLockMetrics(base, head) : undefined,
     spectra: base.kind === "lock" && head.kind === "lock" ? spectraOf(base, head) : [],
@@ -203,7 +204,7 @@ const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): Com
 function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"] {
   return pairBaseAndHeadLocks(base, head)
     .flatMap(([{ arm }, { arm: other }]) => [
-      { name: `${arm.name}: acquire`, base: arm.acquire, head: other.acquire },
+      { name: `${arm.name}: acquire in the rounds`, base: arm.acquire, head: other.acquire },
       { name: `${arm.name}: response`, base: arm.response, head: other.response },
     ])
     .filter((spectrum) => spectrum.base.count > 0 && spectrum.head.count > 0);

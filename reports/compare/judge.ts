@@ -197,6 +197,9 @@ function judge(
     gated: by !== undefined || isFar,
     base: before,
     head: after,
+    // Pairing cancels the machine's drift, so the estimated change can differ from that of the two medians.
+    expected: isOfPairs && !options.simulated && after && effect > -1 ? after / (1 + effect) : undefined,
+    evidence: by === "count" ? "exact" : "round by round",
     baseRounds: base,
     headRounds: head,
     effect: pair.base.hasTooFewSamples ? null : effect,

@@ -23,6 +23,7 @@ import { findSaturatedResource } from "../summary/bottleneck.ts";
 import { wasMachineTooNoisy } from "../summary/lock-benchmarks.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
 import { type RegressionThresholds, userThresholdOfMetric } from "./judge.ts";
+import { nearestPrediction } from "./machine-speed.ts";
 import { hasSameFaultsAndServers } from "./seeds.ts";
 import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 
@@ -38,28 +39,37 @@ export type ComparedLockMetric = Omit<ComparedMetric, "group">;
 export const bothRunsRecordedStalls = (sides: BaseAndHeadMeasurements): boolean =>
   sides.every(({ latency }) => latency?.stalls !== undefined);
 
-export const compareCountMetrics = (
+export const bothRunsHaveBestCase = (sides: BaseAndHeadMeasurements): boolean =>
+  sides.every(({ latency }) => latency?.bestCase !== undefined);
+
+export const compareCounts = (sides: BaseAndHeadMeasurements, thresholds: RegressionThresholds): ComparedLockMetric[] =>
+  allLockMetrics.flatMap((metric) => (metric.kind === "count" ? judgeCount(metric, sides, thresholds) : []));
+
+export const compareExactCosts = (
   sides: BaseAndHeadMeasurements,
-  thresholds: RegressionThresholds = {},
+  thresholds: RegressionThresholds,
 ): ComparedLockMetric[] =>
-  allLockMetrics.flatMap((metric) => {
-    if (metric.kind === "exact") return judgeExact(metric, sides, thresholds);
-    return metric.kind === "count" ? judgeCount(metric, sides, thresholds) : [];
-  });
+  allLockMetrics.flatMap((metric) => (metric.kind === "exact" ? judgeExact(metric, sides, thresholds) : []));
 
 export const ranOnSameMachineType = (sides: BaseAndHeadMeasurements): boolean =>
   new Set(sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`)).size === 1;
 
-/**
- * Compares latency, throughput and CPU time as they were measured, including the machine's noise.
- * @param marginOf the factor by which a timing must exceed its limit to fail
- */
-export function compareRawTimings(
+/** The factor by which a benchmark's timing must exceed its limit to fail. */
+function chooseMargin({ noise }: MetricChange, sides: BaseAndHeadMeasurements): number {
+  const { otherMachine, disturbed } = THRESHOLD_WIDENING_FACTORS;
+  if (noise === "stalls" || noise === "unknown") return disturbed;
+  const isAlike = ranOnSameMachineType(sides) && noise === undefined;
+  // Without a best-case cost, these timings are the only evidence on speed, so they get the narrowest margin that noise allows.
+  if (!bothRunsHaveBestCase(sides)) return isAlike ? 1 : otherMachine;
+  return isAlike && !sides.some(wasMachineTooNoisy) ? 1 : disturbed;
+}
+
+/** Compares latency, throughput and CPU time as the benchmarks measured them, including the machine's noise. */
+export function compareBenchmarks(
   sides: BaseAndHeadMeasurements,
   thresholds: RegressionThresholds,
-  marginOf: (change: MetricChange) => number,
 ): ComparedLockMetric[] {
-  const judge = (change: MetricChange): ComparedLockMetric => judgeTiming(change, thresholds, marginOf(change));
+  const judge = (change: MetricChange) => judgeTiming(change, thresholds, chooseMargin(change, sides));
   const changes = allLockMetrics.flatMap((metric) => {
     if (metric.kind === "latency") return compareLatency(metric, sides);
     return metric.kind === "rate" ? compareRate(metric, sides) : [];
@@ -79,7 +89,7 @@ export function prefixMetricsWithLockName(
 }
 
 /** A metric in the base and head runs, before it is judged. */
-export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors"> {
+export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors" | "expected"> {
   better?: "higher";
   threshold?: number | undefined;
   base: number;
@@ -96,7 +106,7 @@ export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name"
  * @param margin widens the threshold for reporting a change, but not for the "unchanged" verdict
  */
 export function judgeChange(change: MetricChange, threshold: number, margin = 1): ComparedLockMetric {
-  const { metric, name, unit, better = "lower", base, head, divisors, interval } = change;
+  const { metric, name, unit, better = "lower", base, head, divisors, expected, interval } = change;
   const [low, high] = interval;
   const [before, after] = [base / (divisors?.base ?? 1), head / (divisors?.head ?? 1)];
   const ratio = after === before ? 1 : after / before;
@@ -111,6 +121,7 @@ export function judgeChange(change: MetricChange, threshold: number, margin = 1)
     base,
     head,
     divisors,
+    expected,
     baseRounds: [base],
     headRounds: [head],
     effect: relative(ratio),
@@ -120,6 +131,7 @@ export function judgeChange(change: MetricChange, threshold: number, margin = 1)
     p: null,
     pAdjusted: null,
     threshold: margin === 1 ? threshold : margin * limit - 1,
+    margin: margin === 1 ? undefined : margin,
     verdict: "unchanged",
     note: null,
   };
@@ -203,11 +215,7 @@ function judgeCount(
   ];
 }
 
-export function judgeTiming(
-  change: MetricChange,
-  thresholds: RegressionThresholds,
-  margin: number,
-): ComparedLockMetric {
+function judgeTiming(change: MetricChange, thresholds: RegressionThresholds, margin: number): ComparedLockMetric {
   const { metric, noise, threshold = DEFAULT_THRESHOLD } = change;
   // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same slowdown moves
   // them.
@@ -238,6 +246,7 @@ function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndH
       base: base.cycleMs,
       head: head.cycleMs,
       divisors: { base: base.referenceMs, head: head.referenceMs },
+      expected: (base.cycleMs * head.referenceMs) / base.referenceMs,
       interval: confidenceIntervalOfRatio(head, base),
       noise: compareSpeeds(base.referenceMs, head.referenceMs),
     },
@@ -273,7 +282,7 @@ function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): 
   });
 }
 
-export function comparePlainRate(
+function comparePlainRate(
   { name, label, unit, threshold, read }: RateMetric,
   sides: BaseAndHeadMeasurements,
 ): MetricChange[] {
@@ -296,7 +305,7 @@ export function comparePlainRate(
 }
 
 /** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
-function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
+export function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): MetricChange => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
@@ -305,9 +314,11 @@ function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): Metric
     // not scale with CPU speed.
     const { machine } = sides[0].fullLoad ?? {};
     const speed = machine && findSaturatedResource(machine) ? 1 : after.withoutLock / before.withoutLock;
+    const scaled = (plain.base * after.withoutLock) / before.withoutLock;
     return {
       ...plain,
       divisors: { base: before.withoutLock, head: after.withoutLock },
+      expected: nearestPrediction(plain.head, [scaled, scaled / speed]),
       interval: [low * Math.min(1, speed), high * Math.max(1, speed)],
       noise: compareSpeeds(before.withoutLock, after.withoutLock),
     };

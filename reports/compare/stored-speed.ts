@@ -1,24 +1,15 @@
-// Compares a lock's speed in two stored results, which may come from different machines. The best-case cost decides, and raw timings
-// fail only on a clear regression. without-best-case.ts applies to runs without that cost.
+// Compares a lock's speed in two stored results, which may come from different machines. It combines the timings that rules.ts
+// judges with the figures of the single rounds.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import { sum } from "../../harness/statistics/sums.ts";
-import { wasMachineTooNoisy } from "../summary/lock-benchmarks.ts";
-import { compareBestCases, isBestCase } from "./best-case.ts";
+import { isBestCase } from "./best-case.ts";
 import { type CompareOptions, userThresholdOfMetric } from "./judge.ts";
-import {
-  type BaseAndHeadMeasurements,
-  type ComparedLockMetric,
-  compareRawTimings,
-  prefixMetricsWithLockName,
-  ranOnSameMachineType,
-  THRESHOLD_WIDENING_FACTORS,
-} from "./lock-rules.ts";
-import { compareLongUse } from "./long-use.ts";
 import { findCounterpartInHeadRun, pairBaseAndHeadLocks } from "./losses.ts";
+import { applyLockRules } from "./rules.ts";
 import { hasSameFaultsAndServers } from "./seeds.ts";
-import { compareTimingsWithoutBestCase, judgeByFactor } from "./without-best-case.ts";
+import { judgeByFactor } from "./unreferenced.ts";
 
 /**
  * Compares the speed of two stored lock runs, relative to their reference timings if both have them. Otherwise, only a slowdown too
@@ -32,7 +23,7 @@ export function compareSpeedOfStoredRuns(
   options: CompareOptions,
 ): ComparedMetric[] {
   const locks = pairBaseAndHeadLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
-  const referenced = locks.flatMap((sides) => prefixMetricsWithLockName(compareTimings(sides, options), sides));
+  const referenced = locks.flatMap((sides) => applyLockRules(sides, options.thresholds, { isTiming: true }));
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
   // Keep regressions found in the raw timings: with --gate-unpaired, the user asserts that the machines are comparable.
@@ -51,17 +42,6 @@ export function compareSpeedOfStoredRuns(
   return [...standing, ...others.map((one) => allowForRedeliveries(one, base, head))].map((one) =>
     decided.has(one.group) ? tolerateNoise(one, options) : one,
   );
-}
-
-function compareTimings(sides: BaseAndHeadMeasurements, options: CompareOptions): ComparedLockMetric[] {
-  const { thresholds = {} } = options;
-  const bestCases = compareBestCases(sides, thresholds);
-  if (bestCases.length === 0) return compareTimingsWithoutBestCase(sides, options);
-  const isAlike = ranOnSameMachineType(sides) && !sides.some(wasMachineTooNoisy);
-  const raw = compareRawTimings(sides, thresholds, ({ noise }) =>
-    isAlike && !noise ? 1 : THRESHOLD_WIDENING_FACTORS.disturbed,
-  );
-  return [...bestCases, ...compareLongUse(sides, thresholds), ...raw];
 }
 
 /** Keeps an unclear raw metric out of the verdict, unless the user asked for that metric with `--threshold` or `--strict`. */

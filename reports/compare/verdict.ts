@@ -20,6 +20,7 @@ interface Compared {
   head: Pick<RunResult, "status">;
   /** True if a run fell back to virtual time. */
   lacksRedis?: boolean | undefined;
+  settled?: CompareResult["settled"];
 }
 
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
@@ -29,7 +30,7 @@ type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
  * with `allowInconclusive`, and never if the head was interrupted, or did not test what it must.
  */
 export function decideComparisonVerdict(
-  { metrics, correctness, rounds, of, head, lacksRedis }: Compared,
+  { metrics, correctness, rounds, of, head, lacksRedis, settled }: Compared,
   options: CompareOptions,
 ): Conclusion {
   const having = (wanted: CorrectnessChange["change"]) => correctness.filter(({ change }) => change === wanted);
@@ -38,7 +39,7 @@ export function decideComparisonVerdict(
   const gated = metrics.filter((metric) => metric.gated);
   const regressed = gated.filter(({ verdict }) => verdict === "regressed");
   const inconclusive = gated.filter(isOpen);
-  const left = notJudged(metrics);
+  const left = describeTooFewSamples(metrics);
   if (broken.length > 0)
     return outcome(
       "broke",
@@ -97,7 +98,7 @@ export function decideComparisonVerdict(
     return outcome(
       "inconclusive",
       statusIfUnclear(1, options),
-      sentences([whyInconclusive(gated, rounds, options), left]),
+      sentences([whyInconclusive(gated, settled ? undefined : rounds, options), left]),
     );
   if (gated.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
   const unclear = gated.filter(({ isImprecise }) => isImprecise);
@@ -111,6 +112,10 @@ export function decideComparisonVerdict(
 const MAX_NAMED = 4;
 
 const isOpen = ({ verdict, isImprecise }: ComparedMetric): boolean => verdict === "inconclusive" && !isImprecise;
+
+/** Whether a figure keeps a comparison from passing, although it does not fail it. */
+export const isUnclear = (metric: ComparedMetric): boolean =>
+  metric.looksWorse === true || (metric.gated && isOpen(metric));
 
 export const isAdjustedForMachineSpeed = ({ judgedBy, rule }: ComparedMetric): boolean =>
   judgedBy === "reference" || rule === "timing";
@@ -140,7 +145,7 @@ const labelsOf = (metrics: readonly ComparedMetric[]): string[] => [
 ];
 
 /** Names the metrics, with the percentiles of one call together: "acquire p50/p99 and throughput". */
-function listMetrics(metrics: readonly ComparedMetric[]): string {
+export function listMetrics(metrics: readonly ComparedMetric[]): string {
   // Remove the sweep step from each metric's name, so that a metric measured at several steps is listed once.
   const labels = labelsOf(metrics.map((one) => ({ ...one, name: one.name.replace(` at ${one.step}`, "") })));
   const percentile = /\bP[\d.]+/i;
@@ -153,7 +158,7 @@ function listMetrics(metrics: readonly ComparedMetric[]): string {
 }
 
 /** Says which percentiles had too few requests, and how many they need. */
-function notJudged(metrics: readonly ComparedMetric[]): string {
+export function describeTooFewSamples(metrics: readonly ComparedMetric[]): string {
   const tooFew = metrics.filter(({ gated, requests }) => !gated && requests !== undefined);
   if (tooFew.length === 0) return "";
   const needed = Math.max(...tooFew.map(({ requests }) => requests?.needed ?? 0));
@@ -177,9 +182,10 @@ function improvement(gated: readonly ComparedMetric[], inconclusive: number): st
 
 function whyInconclusive(
   gated: readonly ComparedMetric[],
-  { base, head, needed }: CompareResult["rounds"],
+  counted: CompareResult["rounds"] | undefined,
   { paired }: CompareOptions,
 ): string {
+  const { base = 0, head = 0, needed = 0 } = counted ?? {};
   const rounds = Math.min(base, head);
   if (rounds < needed && !gated.some(isAdjustedForMachineSpeed)) {
     const had = paired ? `${plural(rounds, "pair")} after the warm-up` : plural(rounds, "round");

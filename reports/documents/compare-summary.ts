@@ -1,164 +1,188 @@
-// The table of a comparison, and the single screen that a passing comparison prints.
-import type { ComparedMetric, CompareResult, CorrectnessChange } from "../../harness/results/compare-schema.ts";
-import type { ReportBlock, TableCell, TerminalSummary, TextTone } from "../document.ts";
-import { escapeAndTruncate, formatChange } from "../format.ts";
+// The first screen of a comparison, which the terminal, the HTML report and a pull request's summary share.
+import type { CompareResult } from "../../harness/results/compare-schema.ts";
+import { isBestCase } from "../compare/best-case.ts";
+import { NOISY_MACHINE_NOTE } from "../compare/lock-rules.ts";
+import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/unreferenced.ts";
+import { describeTooFewSamples, listMetrics } from "../compare/verdict.ts";
+import { listComparedDefects } from "../defects/list.ts";
+import type { ReportBlock, ReportTable, TableCell, TerminalSummary, TextTone } from "../document.ts";
+import { escapeAndTruncate, formatNumber } from "../format.ts";
+import { thresholdFlags } from "../summary/compare.ts";
 import {
-  byLargestChangeFirst,
-  describeAdjustment,
-  describeDetectableSlowdowns,
-  FAILURE_CHANGE_LABELS,
-  formatBaseOrHeadValue,
-  formatChangeWithInterval,
-  mediansContradictEffect,
-  metricTones,
-  shortMetricNames,
-  thresholdFlags,
-  uncertaintyLabel,
-} from "../summary/compare.ts";
-import { propertyStateLabel } from "../summary/properties.ts";
+  type ComparisonRow,
+  isFigureRow,
+  listComparisonRows,
+  lowerFigureName,
+  type RowWord,
+} from "../summary/compare-rows.ts";
 
-/** The row limit up to which a comparison's terminal table also lists unchanged metrics. */
-const MAX_ROWS = 9;
-
-/** Among unchanged metrics, these are shown first. */
-const MAIN_METRICS = [
+/** The figures that keep their row if they are the same. The others that are the same share one sentence. */
+const MAIN_FIGURES = [
   "duplicates",
   "lost",
+  "acquire.roundTrips",
   "bestCase.p50",
   "bestCase.p99",
-  "rate",
   "acquire.p50",
-  "acquire.p95",
   "acquire.p99",
-  "pause.p50",
   "fullLoad",
-  "cpu",
-  "busyKeyWait",
-  "acquire.roundTrips",
   "cycles",
   "knee",
-  "commands",
+  "schedules",
+  "benchmark",
 ];
 
+/** Rows that are the same fill a table only up to this length. Rows that changed are always shown. */
+const MAX_ROWS = 12;
+
+/** How many figures that are the same a sentence names, before it only counts them. */
+const MAX_NAMED = 24;
+
 export function summariseComparison(result: CompareResult): TerminalSummary {
-  const { correctness, leftOut = [] } = result;
   const flags = thresholdFlags(result);
+  const [defect, ...further] = result.status === "failed" ? listComparedDefects(result) : [];
+  const { decisive, informative, legend } = layOutRows(result, { isBrief: defect !== undefined });
   return {
-    figures: comparisonChangeTable(result, MAX_ROWS),
+    isForEveryVerdict: true,
+    figures: [],
+    groups: [decisive, informative, legend, defect ? [{ defects: [defect] }] : []],
     notes: [
-      ...(correctness.length > MAX_ROWS ? [`The report lists all ${correctness.length} findings.`] : []),
+      ...(further.length > 0 ? [`The report explains all ${further.length + 1} new defects.`] : []),
       ...(flags.length > 0 ? [`Suggested thresholds: ${flags.join(" ")}`] : []),
-      ...describeComparisonCaveats(result),
-      ...describeDetectableSlowdowns(result),
-      ...leftOut,
+      ...listComparisonNotes(result),
     ],
   };
 }
 
-/** What a reader must know before any figure: that the runs differ in their settings, or were simulated. */
-export function describeComparisonCaveats({ differences, base, head }: CompareResult): string[] {
+/** The rows that decide, worst first, then a few figures for information, and what their terms mean. */
+export const comparisonChangeTable = (result: CompareResult): ReportBlock[] =>
+  Object.values(layOutRows(result, { isBrief: false })).flat();
+
+/** @param isBrief true to show only the rows that are not the same, which leaves room for a defect */
+function layOutRows(
+  result: CompareResult,
+  { isBrief }: { isBrief: boolean },
+): Record<"decisive" | "informative" | "legend", ReportBlock[]> {
+  const all = listComparisonRows(result);
+  const changed = all.filter(({ word }) => word && word !== "same");
+  const place = ({ metric }: ComparisonRow): number => (metric ? MAIN_FIGURES.indexOf(metric.metric) : 0);
+  const main = isBrief ? [] : all.filter((row) => place(row) >= 0).toSorted((a, b) => place(a) - place(b));
+  const same = main.filter(({ word }) => word === "same").slice(0, Math.max(0, MAX_ROWS - changed.length));
+  const informative = main
+    .filter(({ word, metric }) => !word && metric?.base != null && metric.head !== null && !metric.step)
+    .slice(0, MAX_ROWS / 2);
+  const deciding = [...changed, ...same];
+  const unlisted = isBrief ? [] : all.filter((row) => row.word === "same" && !same.includes(row));
+  const ofDeciding: ReportTable = {
+    head: ["", ...valueHeadings(result), "Verdict", deciding.some(({ change }) => change) ? "Change" : ""],
+    align: "trrll",
+    rows: deciding.map((row) => [row.name, ...valueCells(row), wordCell(row), row.change]),
+  };
+  const ofInformative: ReportTable = {
+    head: ["Noisy, so only for information", ...valueHeadings(result)],
+    align: "trr",
+    rows: informative.map((row) => [row.name, ...valueCells(row)]),
+  };
+  const asBlocks = (table: ReportTable): ReportBlock[] => (table.rows.length > 0 ? [{ table }] : []);
+  return {
+    decisive: [...asBlocks(ofDeciding), ...describeSame(unlisted, changed)],
+    informative: asBlocks(ofInformative),
+    legend: explainRows([...deciding, ...informative]),
+  };
+}
+
+export const valueHeadings = ({ trend }: CompareResult): string[] => (trend ? ["Earlier", "Newest"] : ["Base", "Head"]);
+
+export const valueCells = ({ base, head, isCorrected }: ComparisonRow): string[] => [
+  isCorrected ? `*${base}` : base,
+  head,
+];
+
+const WORD_TONES: Readonly<Record<RowWord, TextTone>> = {
+  worse: "bad",
+  unclear: "strong",
+  better: "good",
+  same: "plain",
+};
+
+export const wordCell = ({ word }: ComparisonRow): TableCell => (word ? { text: word, tone: WORD_TONES[word] } : "");
+
+function describeSame(rows: readonly ComparisonRow[], changed: readonly ComparisonRow[]): string[] {
+  if (rows.length === 0) return [];
+  const isLong = rows.length > MAX_NAMED || rows.some(({ failure }) => failure);
+  return [
+    isLong
+      ? `Also the same: ${formatNumber(rows.length)} more rows, which the report lists.`
+      : `Also the same: ${summariseNames(rows, changed)}.`,
+  ];
+}
+
+/** Figures that share a word in the sentence on what is the same, by the pattern of their names. */
+const FAMILIES: readonly (readonly [RegExp, string])[] = [
+  [/^leaks\./, "leaks"],
+  [/\.sleep$/, "sleeps"],
+  [/commands$/, "Redis commands"],
+  [/^(failedCalls|pause\.(errors|unfinished))$/, "failed calls"],
+  [/^release\.p\d+$/, "release latency"],
+  [/^response\.p\d+$/, "response time"],
+];
+
+function summariseNames(rows: readonly ComparisonRow[], changed: readonly ComparisonRow[]): string {
+  const wholeFamilies = FAMILIES.filter(
+    ([pattern]) => !changed.some(({ metric }) => pattern.test(metric?.metric ?? "")),
+  );
+  const names = rows.filter(isFigureRow).map(({ name, metric }) => {
+    const family = wholeFamilies.find(([pattern]) => pattern.test(metric.metric));
+    return (
+      family?.[1] ??
+      lowerFigureName(
+        name
+          .slice(name.lastIndexOf(": ") + 1)
+          .trim()
+          .replace(` at ${metric.step}`, ""),
+      )
+    );
+  });
+  return [...new Set(names)].join(", ");
+}
+
+/** Explains, once each, the terms and the marks of the shown rows. */
+function explainRows(rows: readonly ComparisonRow[]): string[] {
+  return [
+    rows.some(({ metric }) => metric && isBestCase(metric)) &&
+      "Best-case cost: the time of one acquire and release, without the machine's noise.",
+    rows.some(({ isCorrected }) => isCorrected) && "* Corrected for the machine's speed during the head's run.",
+  ].filter((line) => line !== false);
+}
+
+/** What a reader must know besides the rows: how the runs differ, and what the comparison could not have detected. */
+export function listComparisonNotes(result: CompareResult): string[] {
+  const { differences, base, head, metrics, status, verdict, leftOut = [] } = result;
   const forced = differences
     .filter(({ blocking }) => blocking)
     .map((one) => escapeAndTruncate(`${one.what} (${one.base} → ${one.head})`, 90));
   const simulated = base.simulated && head.simulated ? "All" : base.simulated ? "The base's" : "The head's";
-  return [
-    ...(forced.length > 0 ? [`Compared with --force. The runs differ in: ${forced.join("; ")}.`] : []),
-    ...(base.simulated || head.simulated ? [`${simulated} figures are simulated in virtual time.`] : []),
+  const caveats = [
+    forced.length > 0 && `Compared with --force. The runs differ in: ${forced.join("; ")}.`,
+    (base.simulated || head.simulated) && `${simulated} figures are simulated in virtual time.`,
   ];
-}
-
-/** Base, head, change and verdict for each failure and metric, the worst first. */
-export function comparisonChangeTable(result: CompareResult, maxRows?: number): ReportBlock[] {
-  const failures = result.correctness.toSorted((a, b) => Number(b.fails) - Number(a.fails));
-  const deciding = failures.filter(({ fails, blocks }) => fails || blocks);
-  const metrics = result.metrics
-    .filter(({ gated, looksWorse, metric }) => gated || looksWorse || metric === "schedules")
-    .toSorted((a, b) => rank(a) - rank(b) || (rank(a) < 0 ? byLargestChangeFirst(a, b) : 0))
-    .filter((metric, index) => rank(metric) < 0 || index < MAX_ROWS);
-  const names = shortMetricNames(metrics);
-  const worse = metrics.filter((metric) => metric.verdict === "regressed" || metric.looksWorse);
-  // What decides the verdict comes first. A failure that both runs have is no news, so it follows the regressions.
-  const entries = [
-    ...deciding,
-    ...worse,
-    ...failures.filter((failure) => !deciding.includes(failure)),
-    ...metrics.slice(worse.length),
-  ].slice(0, maxRows);
-  const rows = entries.map((one) => ("metric" in one ? metricRow(one, names[metrics.indexOf(one)]) : failureRow(one)));
-  const isAdjusted = metrics.some(({ judgedBy }) => judgedBy === "reference");
-  const change = isAdjusted
-    ? "Change"
-    : metrics.some(({ gated }) => gated)
-      ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${uncertaintyLabel(result)})`
-      : "";
-  if (rows.length === 0) return [];
-  return [
-    { table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } },
-    ...explainRatios(metrics.filter((metric) => entries.includes(metric))),
-  ];
-}
-
-const RATIOS: Readonly<Record<string, string>> = {
-  fullLoad: "peak to peak without the lock",
-  cpu: "time to that of two PINGs",
-  "bestCase.p50": "time to that of two PINGs",
-  "bestCase.p99": "time to that of two PINGs",
-};
-
-function explainRatios(shown: readonly ComparedMetric[]): string[] {
-  const ratios = new Set(shown.flatMap(({ metric, divisors }) => (divisors && RATIOS[metric]) || []));
-  return ratios.size === 0 ? [] : [`The change compares the ratios in brackets: ${[...ratios].join(", and ")}.`];
-}
-
-function failureRow({ change, group, what, base, head, fails, blocks }: CorrectnessChange): TableCell[] {
-  const isGood = change === "vanished" || change === "improved";
-  const tone: TextTone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
-  // Reword the stored value "not held", which means that a job rate was not sustained and has nothing to do with holding a lock.
-  const values =
-    head === "not held"
-      ? ["sustained", "not sustained"]
-      : [base, head].map((one) => escapeAndTruncate(propertyStateLabel(one), 40));
-  return [
-    `${escapeAndTruncate(group, 60)}: ${escapeAndTruncate(what, 120)}`,
-    ...values,
-    "",
-    { text: FAILURE_CHANGE_LABELS[change], tone },
-  ];
-}
-
-const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
-
-/** A larger change is not called "Same", even if its threshold allows it. */
-const SAME_WITHIN = 0.1;
-
-function describeVerdict({ looksWorse, verdict, effect, better }: ComparedMetric): string {
-  if (looksWorse) return "Looks worse";
-  if (verdict !== "unchanged" || effect === null || Math.abs(effect) <= SAME_WITHIN) return METRIC_WORDS[verdict];
-  return effect > 0 === (better === "lower") ? "Within threshold" : "Not worse";
-}
-
-function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
-  const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
-  const isTested = gated || looksWorse;
-  const values = (["base", "head"] as const).map((side) =>
-    isTested && mediansContradictEffect(metric) ? "" : formatBaseOrHeadValue(metric, side),
+  // After a failure, what else might have gone unnoticed is no news.
+  if (status === "failed") return caveats.filter((line) => typeof line === "string");
+  const hasBestCase = metrics.some(isBestCase);
+  const imprecise = metrics.filter(
+    ({ gated, isImprecise, rule, evidence }) =>
+      gated && isImprecise && rule && !(hasBestCase && evidence === "benchmark"),
   );
-  if (!isTested) return [escapeAndTruncate(name, 80), ...values, "", "Not tested"];
-  const plain = base && head !== null ? `${formatChange(head / base - 1)} ` : "";
-  // If the machine's speed changed too, the raw change and the judged one differ, so the row shows both.
-  const isAdjusted = judgedBy === "reference" || describeAdjustment(metric) !== "";
-  const change = isAdjusted ? `${plain}(${formatChange(effect ?? 0)} adjusted)` : formatChangeWithInterval(metric);
+  const { factor, ms } = CROSS_MACHINE_SLOWDOWN_LIMIT;
   return [
-    escapeAndTruncate(name, 80),
-    ...values,
-    change,
-    { text: describeVerdict(metric), tone: metricTones[verdict] },
-  ];
-}
-
-function rank({ looksWorse, verdict, metric }: ComparedMetric): number {
-  if (verdict === "regressed") return -3;
-  if (looksWorse) return -2;
-  if (verdict === "improved") return -1;
-  return MAIN_METRICS.includes(metric) ? MAIN_METRICS.indexOf(metric) : MAIN_METRICS.length;
+    ...caveats,
+    imprecise.length > 0 && `Noise could hide a regression in: ${listMetrics(imprecise)}.`,
+    !hasBestCase &&
+      metrics.some(({ note }) => note === NOISY_MACHINE_NOTE) &&
+      "The machine disturbed a latency benchmark, so its timings fail only on a large slowdown.",
+    metrics.some(({ judgedBy }) => judgedBy === "factor") &&
+      `There are no PING timings to adjust for machine speed, so a latency fails the comparison only if it grows ${factor}-fold and by ${ms} ms.`,
+    verdict !== "inconclusive" && describeTooFewSamples(metrics),
+    ...leftOut,
+  ].filter((line): line is string => typeof line === "string" && line !== "");
 }

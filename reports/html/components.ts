@@ -30,8 +30,11 @@ interface Verdict extends VerdictWording {
 
 /** The banner at the top of a report: the verdict, its reason, the evidence, the fix and the rerun command. */
 export function verdictBanner(verdict: Verdict): Markup {
-  const { status, word, headline, reason, fix, setting, about, defects, tables, picture, replay } = verdict;
-  const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(withNoBreakSpaces(headline))}</h1>${reason !== undefined && html`<p class="why">${renderInlineCode(withNoBreakSpaces(reason))}</p>`}</div>`;
+  const { status, word, headline, reason, fix, next, setting, about, defects, tables, picture, replay } = verdict;
+  const step =
+    next &&
+    html`<p class="why"><strong>Next:</strong> ${renderInlineCode(next.text)}</p>${next.command && copyableCommand(next.command)}`;
+  const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(withNoBreakSpaces(headline))}</h1>${reason !== undefined && html`<p class="why">${renderInlineCode(withNoBreakSpaces(reason))}</p>`}${step}</div>`;
   const help =
     fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(withNoBreakSpaces(fix))}</p>`;
   const again = replay !== undefined && html`<p class="again">Run it again</p>${copyableCommand(replay)}`;

@@ -334,12 +334,12 @@ ${seriesNames.map((series) => `.${series}{--c:var(--${series})}`).join("\n")}
 .finding .halo,.picture .halo,.cards .halo{stroke:var(--surface)}
 .threshold{fill:var(--ink-3);opacity:.14}
 .interval{fill:none;stroke:var(--m);stroke-width:2}
-.interval.open{stroke-dasharray:2 5;opacity:.6}
 .effect-dot{fill:var(--m);stroke:var(--surface);stroke-width:1.5}
-.m-regressed{--m:var(--failed)}
-.m-improved{--m:var(--passed)}
-.m-unchanged{--m:var(--s1)}
-.m-inconclusive,.m-ungated{--m:var(--ink-3)}
+.m-worse{--m:var(--failed)}
+.m-better{--m:var(--passed)}
+.m-same{--m:var(--s1)}
+.m-unclear{--m:var(--unknown)}
+.step-mark{stroke:var(--failed);stroke-width:1.5;stroke-dasharray:4 3}
 .pair-link{stroke:var(--ink-3);stroke-width:1;opacity:.6}
 .triple{display:grid;grid-template-columns:repeat(auto-fill,minmax(18rem,1fr));gap:0 2rem}
 .cards{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(17rem,100%),1fr));gap:.75rem 2.25rem;margin-bottom:.25rem}

@@ -1,106 +1,113 @@
+// Words a comparison for a reviewer: whether the change is worse, what got worse, and what to do.
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isBestCase } from "../compare/best-case.ts";
+import { EFFORT_GROUP } from "../compare/effort.ts";
 import { regressionThresholdOf } from "../compare/judge.ts";
-import { NOISY_MACHINE_NOTE, THRESHOLD_WIDENING_FACTORS } from "../compare/lock-rules.ts";
-import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/without-best-case.ts";
+import type { NextStep, VerdictWording } from "../document.ts";
 import {
   escapeAndTruncate,
-  formatChange,
-  formatChangeRange,
   formatDuration,
-  formatMs,
-  formatNumber,
   formatPercent,
   joinWithAnd,
+  lowerFirstWord,
   MISSING_VALUE_DASH,
   plural,
 } from "../format.ts";
+import { type ComparisonRow, isCause, listComparisonRows, lowerFigureName, type RowWord } from "./compare-rows.ts";
+import { describeTrendBeginning, describeTrendRuns } from "./compare-trend.ts";
 
-export const metricTones = { regressed: "bad", improved: "good", unchanged: "plain", inconclusive: "quiet" } as const;
+export function comparisonVerdict(result: CompareResult): VerdictWording {
+  const reason = explainVerdict(result).filter(Boolean).join(" ");
+  return {
+    word: comparisonVerdictLabel(result),
+    headline: compareHeadline(result),
+    reason: reason === "" ? undefined : reason,
+    next: result.calibration ? undefined : suggestNextStep(result),
+  };
+}
 
-/**
- * The comparison in one line. `withWord`: begin with the verdict, such as "Slower". Leave it out where the verdict
- * stands in front already.
- */
-export function compareHeadline(result: CompareResult, withWord = true): string {
-  if (result.calibration !== undefined) return begin("Calibrated", calibrationHeadline(result), withWord);
-  const of = (verdict: ComparedMetric["verdict"]) =>
-    result.metrics.filter((metric) => metric.gated && metric.verdict === verdict);
-  switch (result.verdict) {
-    case "broke": {
-      const worse = of("regressed").length > 0 ? ` Also worse: ${describeRegression(of("regressed"))}.` : "";
-      return `New failures: ${joinWithAnd(shorten(brokenByGroup(result)))}.${worse}`;
-    }
-    case "regressed":
-      if (result.correctness.some(({ change, fails }) => change === "worsened" && fails))
-        return `Worse: ${margins(result, "worsened")}.`;
-      return `${of("regressed").every(({ unit }) => unit === "ms") ? "Slower" : "Worse"}: ${describeRegression(of("regressed"))}.`;
-    case "improved":
-      if (result.of === "explore") return `Better: ${margins(result, "improved")}.`;
-      return `Better: ${inBrief(of("improved"))}.`;
-    case "unchanged":
-      if (listExcludedSlowdowns(result).length > 0)
-        return `No new failure. Any rise in the best-case cost is at most ${joinWithAnd(listExcludedSlowdowns(result))}.`;
-      return of("unchanged").length > 0
-        ? `No new failure, and no regression beyond the threshold in ${plural(of("unchanged").length, "metric")}.`
-        : "No new failure.";
-    case "inconclusive":
-      if (result.correctness.some(({ blocks }) => blocks))
-        return begin("Inconclusive", describeBlocking(result), withWord);
-      if (looksWorse(result).length > 0)
-        return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}. ${result.paired || (result.base.simulated && result.head.simulated) ? "This may be noise" : "The machine may be the cause; use --run to find out"}.`;
-      if (nothingCompared(result)) return "Nothing was compared.";
-      return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
+/** Replaces "passed" where it would mislead: with `--allow-inconclusive`, a comparison can pass and prove nothing. */
+function comparisonVerdictLabel(result: CompareResult): string | undefined {
+  if (result.calibration !== undefined) return "calibrated";
+  return result.status === "passed" && result.verdict === "inconclusive" ? "inconclusive" : undefined;
+}
+
+const rowsThatAre = (word: RowWord, result: CompareResult): ComparisonRow[] =>
+  listComparisonRows(result).filter((row) => row.word === word);
+
+/** The comparison in one sentence. */
+export function compareHeadline(result: CompareResult): string {
+  if (result.calibration !== undefined) return capitalizeFirstWord(calibrationHeadline(result));
+  if (nothingCompared(result)) return "Nothing was compared.";
+  const subject = result.trend ? "The newest run" : "The change";
+  const worse = rowsThatAre("worse", result);
+  if (result.verdict === "broke") {
+    const failures = worse.filter(({ failure }) => failure?.change === "appeared" && failure.fails);
+    const count = failures.length === 1 ? "a new failure" : `${failures.length} new failures`;
+    const names = shorten(
+      failures.map(({ name }) => lowerFirstWord(name)),
+      2,
+    );
+    return `${subject} ${result.trend ? "has" : "causes"} ${count}: ${names.join("; ")}.`;
   }
+  if (result.verdict === "regressed")
+    return `${subject} is ${isOfSpeed(worse) ? "slower" : "worse"}: ${describeRows(worse)}.`;
+  if (result.verdict === "inconclusive" || result.status === "unknown") return describeDoubt(result, subject);
+  const better = rowsThatAre("better", result);
+  if (better.length > 0)
+    return `Nothing got worse. ${subject} is ${isOfSpeed(better) ? "faster" : "better"}: ${describeRows(better)}.`;
+  return rowsThatAre("same", result).some(({ metric }) => metric)
+    ? "Nothing got worse: no new failure, and no slowdown beyond the thresholds."
+    : "Nothing got worse: no new failure.";
 }
 
-/** The largest rises in best-case cost that a passing comparison leaves possible, such as "0.05 ms (p50)", over all its locks. */
-function listExcludedSlowdowns({ metrics }: CompareResult): string[] {
-  const rows = metrics.filter((metric) => metric.gated && isBestCase(metric));
-  return ["p50", "p99"].flatMap((percentile) => {
-    const limits = rows.flatMap(({ metric, smallestSeen }) => (metric.endsWith(percentile) && smallestSeen) || []);
-    return limits.length === 0
-      ? []
-      : `${formatMs(Math.max(...limits.map(({ from, to }) => to - from)))} (${percentile})`;
-  });
+/** Whether the leading row is about speed, and not about failures or leaks. */
+const isOfSpeed = ([first]: readonly ComparisonRow[]): boolean =>
+  first?.metric !== undefined &&
+  (first.metric.unit !== "" || /roundTrips|cycles/.test(first.metric.metric)) &&
+  first.metric.rule !== "count";
+
+/** Describes the leading row, and the best-case cost that it causes. The table has the others. */
+function describeRows([first, ...others]: readonly ComparisonRow[]): string {
+  if (!first) return "see the report";
+  const cost = first.metric && isCause(first.metric) && others.find(({ metric }) => metric && isBestCase(metric));
+  return cost ? `${describeRow(first)}, and ${describeRow(cost)}` : describeRow(first);
 }
 
-/** Describes a comparison's worst regression, and the costs that explain it, such as extra round trips or CPU time. */
-function describeRegression(regressed: readonly ComparedMetric[]): string {
-  const isCause = ({ rule, metric }: ComparedMetric): boolean =>
-    rule === "exact" || /^(cpu|growth|stall)$/.test(metric);
-  const causes = joinWithAnd(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
-  const [worst] = regressed.filter((one) => !isCause(one)).sort(byLargestChangeFirst);
-  if (causes === "") return inBrief(regressed);
-  return worst ? `${inBrief([worst])}. ${capitalizeFirstWord(causes)}` : causes;
+const BEST_CASE_SUBJECTS: Readonly<Record<string, string>> = {
+  "bestCase.p50": "an acquire and release takes",
+  "bestCase.p99": "the slowest 1% of lock calls take",
+};
+
+function describeRow({ name, base, head, metric, failure }: ComparisonRow): string {
+  if (failure?.change === "vanished") return `it fixes "${name}"`;
+  if (!metric) return `${name} went from ${base} to ${head}`;
+  const start = name.lastIndexOf(": ");
+  const owner = start < 0 ? "" : `in ${name.slice(0, start)}, `;
+  if (isCause(metric) && metric.note) return `${owner}${escapeAndTruncate(metric.note)}`;
+  const subject = BEST_CASE_SUBJECTS[metric.metric];
+  if (subject) return `${owner}${subject} ${head} instead of ${base}`;
+  const rose = (metric.verdict === "regressed") === (metric.better === "lower");
+  return `${lowerFigureName(name)} ${rose ? "rose" : "fell"} from ${base} to ${head}`;
 }
 
-/** What broke, each lock or data type once: `set-nx (exclusion, duplicates)`. */
-function brokenByGroup({ correctness }: CompareResult): string[] {
-  const groups = new Map<string, string[]>();
-  for (const { group, what, change, fails } of correctness) {
-    if (fails && change !== "worsened") groups.set(group, [...(groups.get(group) ?? []), escapeAndTruncate(what, 80)]);
-  }
-  return [...groups].map(([group, whats]) => `${escapeAndTruncate(group, 60)} (${joinWithAnd(shorten(whats))})`);
-}
-
-function margins({ correctness }: CompareResult, wanted: "worsened" | "improved"): string {
-  const changed = correctness.filter(({ change }) => change === wanted);
-  return joinWithAnd(
-    shorten(changed.map(({ what, base, head }) => escapeAndTruncate(`${what} ${base} → ${head}`, 120))),
+function describeDoubt(result: CompareResult, subject: string): string {
+  const unclear = rowsThatAre("unclear", result);
+  const head = result.trend ? "The newest run" : "The head";
+  const reduced = unclear.find(({ failure }) => failure?.group === EFFORT_GROUP);
+  if (reduced)
+    return `${head} tested much less than the base: ${reduced.head} ${reduced.name.toLowerCase()} instead of ${reduced.base}.`;
+  const untested = unclear.filter(({ failure }) => failure?.change === "unknown").map(({ name }) => `"${name}"`);
+  if (untested.length > 0) return `Only one of the runs tested ${joinWithAnd(shorten(untested))}.`;
+  if (unclear.length === 0) return `${subject} could not be judged.`;
+  const suspects = unclear.filter(({ metric }) => metric?.looksWorse ?? true);
+  const names = joinWithAnd(
+    shorten((suspects.length > 0 ? suspects : unclear).map(({ name }) => lowerFigureName(name))),
   );
-}
-
-function describeBlocking(result: CompareResult): string {
-  const untested = result.correctness.filter(({ blocks, change }) => blocks && change === "unknown");
-  if (untested.length === 0) return `${margins(result, "worsened")}.`;
-  const names = new Set(untested.map(({ what }) => `"${escapeAndTruncate(what, 80)}"`));
-  return `the head did not test ${joinWithAnd(shorten([...names]))}.`;
-}
-
-function begin(word: string, sentence: string, withWord: boolean): string {
-  return withWord ? `${word}: ${sentence}` : capitalizeFirstWord(sentence);
+  return suspects.length > 0
+    ? `${capitalizeFirstWord(names)} may be worse, but the runs are too noisy to tell.`
+    : `The runs are too noisy to tell whether ${names} got worse.`;
 }
 
 /** Whether a comparison was interrupted before base and head had each completed a round. */
@@ -108,24 +115,42 @@ function nothingCompared({ status, rounds, metrics, correctness }: CompareResult
   return status === "interrupted" && rounds.base + rounds.head + metrics.length + correctness.length === 0;
 }
 
-/** A headline suffix about inconclusive metrics. Empty if every metric has a clear result. */
-function unclearMetrics({ metrics }: CompareResult): string {
-  const gated = metrics.filter((metric) => metric.gated);
-  if (gated.length === 0) return ", and no metric could be tested";
-  const open = gated.filter(({ verdict }) => verdict === "inconclusive");
-  if (open.length === 0) return "";
-  const what =
-    open.length === 1 ? escapeAndTruncate(open[0]!.name, 80) : `${open.length} of ${plural(gated.length, "metric")}`;
-  return `, and ${what} gave no clear result`;
+/** The sentences below the headline. */
+function explainVerdict(result: CompareResult): (string | undefined | false)[] {
+  const { status, verdict, statusReason, correctness, settleWith } = result;
+  if (result.calibration !== undefined) return [];
+  if (status === "interrupted") return [statusReason];
+  if (status === "failed") {
+    const figures = rowsThatAre("worse", result).filter(({ metric }) => metric);
+    return [
+      verdict === "broke" && figures.length > 0 && `Also, ${describeRows(figures)}.`,
+      describeTrendBeginning(result),
+    ];
+  }
+  const old = correctness.filter(({ change, base }) => change === "remained" && base !== "accepted").length;
+  const remaining = old > 0 && `${plural(old, "failure")} of the base ${old === 1 ? "remains" : "remain"}.`;
+  if (status === "passed" && verdict !== "inconclusive") return [remaining];
+  const outcome =
+    status === "passed"
+      ? "It passes (exit code 0) because of --allow-inconclusive."
+      : "This blocks the CI job (exit code 2).";
+  return [settleWith === undefined && statusReason, suggestMoreComparisonRounds(result), outcome];
 }
 
-/** A headline phrase that counts the results tested in only one run, or else the base failures that did not recur. */
-function failuresNow({ correctness }: CompareResult): string {
-  const unknown = correctness.filter(({ change }) => change === "unknown").length;
-  if (unknown > 0)
-    return `${plural(unknown, "result")} from one run ${unknown === 1 ? "was" : "were"} not tested in the other`;
-  const fixed = correctness.filter(({ change }) => change === "vanished").length;
-  return fixed === 0 ? "no new failure" : `${plural(fixed, "failure")} from the base run did not recur`;
+function suggestNextStep(result: CompareResult): NextStep | undefined {
+  const { status, settleWith, acceptWith, trend, correctness } = result;
+  if (settleWith !== undefined)
+    return {
+      text: "Settle it by running both versions again, interleaved. Check out and install the base in ../base, and run:",
+      command: settleWith,
+    };
+  if (status === "unknown" && correctness.some(({ group }) => group === EFFORT_GROUP))
+    return { text: "Test the head with the base's options, or accept the shorter test with --force." };
+  if (status !== "failed") return undefined;
+  const diff = suggestGitDiff(result);
+  const fix = `${trend ? "Find the cause" : "Fix this before you merge"}${diff ? ` (see \`${diff}\`)` : ""}.`;
+  if (acceptWith === undefined) return { text: fix };
+  return { text: `${fix} If it is intended, accept it by adding this option:`, command: acceptWith };
 }
 
 /** Reports the noisiest metric of a calibration. */
@@ -152,18 +177,18 @@ export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
     .map(([metric, threshold]) => `--threshold ${metric}=${Math.round(threshold * 100)}`);
 }
 
-/** Describes the two compared runs and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
+/** Describes the compared runs and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
 export function describeComparisonSetup(result: CompareResult): string {
-  const { paired, simulated, rounds, confirmed } = result;
+  const { paired, simulated, rounds, confirmed, settled, trend } = result;
+  if (trend) return describeTrendRuns(trend);
   const [base, head] = baseAndHeadLabels(result);
-  if (rounds.base + rounds.head === 0) return `${base} → ${head}.`;
-  const how =
-    paired || simulated
-      ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
-      : `run at different times${result.metrics.some(({ rule }) => rule === "timing") ? "" : ` (measurement rounds: base ${rounds.base}, head ${rounds.head})`}`;
+  const sides = `Base: ${base} → head: ${head}`;
+  if (settled)
+    return `${sides}. Their reports were unclear, so both ran again in ${plural(settled.pairs, "interleaved pair")}.`;
+  if (!(paired || simulated) || rounds.base + rounds.head === 0) return `${sides}.`;
   const again =
     confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second measurement";
-  return `${base} → ${head}, ${how}${again}.`;
+  return `${sides}, ${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}${again}.`;
 }
 
 /** The names that the user gave the base and head runs. If their commits differ, each has its branch and commit, too. */
@@ -178,82 +203,20 @@ export function baseAndHeadLabels({ base, head }: Pick<CompareResult, "base" | "
   return [nameOf(base), nameOf(head)];
 }
 
-/** Suggests a `git diff` between the two runs' commits, if they are known and differ. */
-export function suggestGitDiff({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
-  const [before, after] = [base, head].map(commitOf);
-  if (before == null || after == null || before === after) return undefined;
-  return `Review the changes: git diff ${escapeAndTruncate(before.slice(0, 7))} ${escapeAndTruncate(after.slice(0, 7))}`;
+/** The `git diff` that contains the cause of a failed comparison, if the commits are known and differ. */
+export function suggestGitDiff({ base, head, trend }: CompareResult): string | undefined {
+  let [before, after] = [base, head].map(commitOf);
+  if (trend) {
+    const figure = trend.figures.find(({ beganAt }) => beganAt !== undefined);
+    const began = trend.failuresBeganAt ?? figure?.beganAt ?? 0;
+    const isGradual = trend.failuresBeganAt === undefined && figure?.isGradual;
+    [before, after] = [trend.runs[began - 1]?.commit, isGradual ? after : trend.runs[began]?.commit];
+  }
+  if (!before || !after || before === after) return undefined;
+  return `git diff ${escapeAndTruncate(before.slice(0, 7))} ${escapeAndTruncate(after.slice(0, 7))}`;
 }
 
 const commitOf = ({ environment: { code } }: ComparedRunSummary) => code?.commit;
-
-export const FAILURE_CHANGE_LABELS = {
-  appeared: "New failure",
-  vanished: "Fixed",
-  unknown: "Not tested",
-  remained: "In both",
-  worsened: "Worse",
-  improved: "Better",
-} as const;
-
-/**
- * The metrics for which a comparison's summary states the smallest detectable slowdown. The table of metrics has the other
- * thresholds.
- */
-const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
-
-/** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
-export function describeDetectableSlowdowns({ metrics, differences }: CompareResult): string[] {
-  if (metrics.some(isBestCase))
-    return ["Best-case cost: an acquire and release at its fastest, which a busy machine barely changes."];
-  const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
-  if (timing) {
-    const wasDisturbed = metrics.some(({ note }) => note === NOISY_MACHINE_NOTE);
-    const isOther = !wasDisturbed && differences.some(({ what }) => what === "CPU" || what === "cores");
-    const margin = isOther
-      ? `, which includes a margin of ${THRESHOLD_WIDENING_FACTORS.otherMachine} times for different machines`
-      : "";
-    return [
-      ...(wasDisturbed
-        ? ["The machine disturbed a latency benchmark, so its timings fail only on a large slowdown."]
-        : []),
-      `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
-    ];
-  }
-  const referenced = metrics.filter(({ judgedBy }) => judgedBy === "reference");
-  const sizes = LIMITS_SHOWN.flatMap((name) => {
-    const limits = referenced.flatMap(({ metric, smallestSeen }) => (metric === name && smallestSeen) || []);
-    if (limits.length === 0) return [];
-    return name === "fullLoad"
-      ? `throughput −${formatNumber(100 * Math.max(...limits.map(({ from, to }) => 1 - to / from)))}%`
-      : `${name.replace("acquire.", "")} +${formatMs(Math.max(...limits.map(({ from, to }) => to - from)))}`;
-  });
-  const { factor, ms } = CROSS_MACHINE_SLOWDOWN_LIMIT;
-  return [
-    ...(sizes.length > 0 ? [`Failure thresholds: acquire ${sizes.join(", ")}.`] : []),
-    ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
-      ? [
-          `There are no PING timings to adjust for machine speed, so a latency fails the comparison only if it grows ${factor}-fold and by ${ms} ms.`,
-        ]
-      : []),
-  ];
-}
-
-/** The size of a metric's change, for sorting. A change in the number of failed jobs or calls outranks any slowdown. */
-const sizeOf = ({ effect, rule }: ComparedMetric): number =>
-  rule === "count" ? Number.MAX_VALUE : Math.abs(Math.log1p(effect ?? 0));
-export const byLargestChangeFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
-
-/** The label for the spread shown after each change: "95% CI" or "range". */
-export const uncertaintyLabel = ({ paired, simulated, metrics }: CompareResult): string =>
-  metrics.some(({ rule }) => rule === "timing") ||
-  !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
-    ? "95% CI"
-    : "range";
-
-/** Whether the overall medians move in the opposite direction to the paired effect, in which case showing them would mislead. */
-export const mediansContradictEffect = ({ base, head, effect, judgedBy, rule }: ComparedMetric): boolean =>
-  !rule && judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
 /** The longest comparison that a report will suggest running. */
 const LONGEST_MS = 6 * 3_600_000;
@@ -281,87 +244,7 @@ export function suggestMoreComparisonRounds({
   const pairs = Math.ceil((rounds.base * factor) / 5) * 5;
   const threshold = Math.min(...open.map((metric) => metric.threshold));
   if (durationMs * factor > LONGEST_MS) return "This machine is too noisy for a clear result. Use a quieter one.";
-  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would detect a change of ±${formatPercent(threshold)}.`;
-}
-
-/** Signs that something became worse, although they are too weak for a verdict. */
-function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
-  return metrics.filter((metric) => metric.looksWorse);
-}
-
-/** The metrics to display: those that can fail the comparison, and any others that look worse. */
-export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
-  return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
-}
-
-/** Replaces "passed" where it would mislead: with `--allow-inconclusive`, a comparison can pass and prove nothing. */
-export function comparisonVerdictLabel(result: CompareResult): string | undefined {
-  if (result.calibration !== undefined) return "calibrated";
-  return result.status === "passed" && result.verdict === "inconclusive" ? "inconclusive" : undefined;
-}
-
-/** The metrics with their changes, worst first. If all belong to one lock or data type, its name stands only once. */
-function inBrief(metrics: readonly ComparedMetric[]): string {
-  const ordered = metrics.toSorted(byLargestChangeFirst);
-  const owners = new Set(ordered.map(({ name }) => ownerOf(name)));
-  const [owner = ""] = owners;
-  const sole = owners.size === 1 && owner !== "";
-  const list = ordered.map((metric) => {
-    const { name, effect, rule, base, head } = metric;
-    const shown = escapeAndTruncate(sole ? name.slice(owner.length + 2) : name, 80);
-    if (rule === "count") return `${shown} ${formatNumber(base)} → ${formatNumber(head)}`;
-    return effect === null ? shown : `${shown} ${formatChange(effect)}${describeAdjustment(metric)}`;
-  });
-  return `${sole ? `${escapeAndTruncate(owner, 80)}, ` : ""}${joinWithAnd(shorten(list))}`;
-}
-
-/** Says what a change is relative to, if the base and head values alone would suggest another change. */
-export function describeAdjustment({ divisors, unit, rule }: ComparedMetric): string {
-  if (!divisors || rule === "count" || Math.abs(Math.log(divisors.head / divisors.base)) < Math.log(1.1)) return "";
-  return unit === "ms" ? " relative to PINGs" : " relative to no lock";
-}
-
-/** The names of the metrics, without the lock or data type if all share it: "acquire P50". */
-export function shortMetricNames(metrics: readonly ComparedMetric[]): string[] {
-  const owners = new Set(metrics.map(({ name }) => ownerOf(name)));
-  const [owner = ""] = owners;
-  return metrics.map(({ name }) => (owners.size === 1 && owner !== "" ? name.slice(owner.length + 2) : name));
-}
-
-const ownerOf = (name: string): string => name.slice(0, Math.max(0, name.lastIndexOf(": ")));
-
-/** Formats a metric's name with its change and interval, such as "set-nx: acquire p50 +21.0% (+15.2% to +28.1%)". */
-export function formatMetricWithChange(metric: ComparedMetric): string {
-  return `${escapeAndTruncate(metric.name, 80)} ${formatChangeWithInterval(metric)}`;
-}
-
-/** Formats a metric's relative change from base to head, with its confidence interval or its range over the rounds. */
-export function formatChangeWithInterval({ metric, effect, lo, hi, isRange, rule }: ComparedMetric): string {
-  if (effect === null) return MISSING_VALUE_DASH;
-  if (rule === "exact") return `${formatChange(effect)} (exact)`;
-  if (rule && (lo === hi || hi === null)) return formatChange(effect);
-  if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
-  // A command count needs no confidence interval.
-  if (isRange && metric === "commands")
-    return lo === hi ? `${formatChange(effect)} (exact count)` : formatChange(effect);
-  return `${formatChange(effect)} (${formatChangeRange(lo, hi)})`;
-}
-
-/** A value of a metric in its unit. */
-export function formatMetricValue({ unit }: Pick<ComparedMetric, "unit">, value: number | null): string {
-  if (value === null) return MISSING_VALUE_DASH;
-  if (unit === "ms") return formatMs(value);
-  const size = Math.abs(value);
-  return `${formatNumber(value, size >= 100 ? 0 : size >= 1 ? 2 : 4)} ${escapeAndTruncate(unit, 20)}`.trim();
-}
-
-/** Formats a metric's base or head value, with the ratio from which the change is computed: "2,800 (70.0%)". */
-export function formatBaseOrHeadValue(metric: ComparedMetric, side: "base" | "head"): string {
-  const [value, divisor] = [metric[side], metric.divisors?.[side]];
-  if (value === null || divisor === undefined) return formatMetricValue(metric, value);
-  if (metric.rule === "count") return `${formatNumber(value)} of ${formatNumber(divisor)}`;
-  if (metric.unit === "ms") return `${formatMs(value)} (${formatNumber(value / divisor, 2)}×)`;
-  return `${formatNumber(value)} (${formatPercent(value / divisor)})`;
+  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would detect a change of ${formatPercent(threshold)}.`;
 }
 
 export function formatPValue({ p, pAdjusted }: ComparedMetric): string {
@@ -370,6 +253,6 @@ export function formatPValue({ p, pAdjusted }: ComparedMetric): string {
   return shown < 0.001 ? "< 0.001" : shown.toFixed(3);
 }
 
-function shorten(list: readonly string[]): string[] {
-  return list.length > 3 ? [...list.slice(0, 3), `${list.length - 3} more`] : [...list];
+function shorten(list: readonly string[], most = 3): string[] {
+  return list.length > most ? [...list.slice(0, most), `${list.length - most} more`] : [...list];
 }

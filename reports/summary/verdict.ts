@@ -8,7 +8,7 @@ import { benchHeadline } from "../documents/bench.ts";
 import { exploreHeadline } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
 import { escapeAndTruncate, plural } from "../format.ts";
-import { compareHeadline, comparisonVerdictLabel, suggestGitDiff, suggestMoreComparisonRounds } from "./compare.ts";
+import { comparisonVerdict } from "./compare.ts";
 import { convergeHeadline, describeFailedSchedules } from "./converge.ts";
 import { describeFailedLocks, lockRunHeadline as lockHeadline, lockVerdictReason } from "./lock.ts";
 import { mainMatrixFailureCause, matrixStatusLabel, summarizeMatrixResult } from "./matrix.ts";
@@ -83,19 +83,8 @@ function speakByKind(result: Result): VerdictWording {
       const said = [...more, why, word === undefined ? reason : cause && exitCodeSentence].filter(Boolean).join(" ");
       return { word, headline, reason: said === "" ? undefined : said, fix: cause?.fix };
     }
-    case "compare": {
-      const word = comparisonVerdictLabel(result);
-      const settle =
-        result.verdict === "inconclusive" && result.calibration === undefined
-          ? suggestMoreComparisonRounds(result)
-          : undefined;
-      return {
-        word,
-        headline: compareHeadline(result, word === undefined),
-        reason: `${word === undefined ? "" : checkOutcomes[result.status]}${reason}${settle === undefined ? "" : ` ${settle}`}`,
-        fix: result.status === "failed" ? suggestGitDiff(result) : undefined,
-      };
-    }
+    case "compare":
+      return comparisonVerdict(result);
     case "explore":
       return { word: undefined, headline: exploreHeadline(result), reason: undefined };
     case "simulation":
@@ -109,14 +98,6 @@ function speakByKind(result: Result): VerdictWording {
       };
   }
 }
-
-/** States a comparison's exit code, which a verdict such as "inconclusive" does not reveal. */
-const checkOutcomes = {
-  passed: "This check passes (exit code 0). ",
-  failed: "This check fails (exit code 1). ",
-  unknown: "This check does not pass (exit code 2). ",
-  interrupted: "",
-};
 
 const NEXT_AFTER_BASELINE =
   "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";

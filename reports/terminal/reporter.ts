@@ -81,7 +81,7 @@ function renderFailure(result: Result, document: ReportDocument, { paint, width,
 function renderSummary(
   result: Result,
   { setting, warnings = [] }: ReportDocument,
-  { figures, notes }: TerminalSummary,
+  { figures, groups = [], notes }: TerminalSummary,
   { paint, width, folder }: Screen,
 ): string[] {
   const verdict = verdictWordingOf(result);
@@ -94,6 +94,7 @@ function renderSummary(
   ];
   return [
     [paint.quiet(wrapParagraph(setting, width)), ...figures.map((block) => renderReportBlock(block, paint, width))],
+    ...groups.map((blocks) => blocks.map((block) => renderReportBlock(block, paint, width))),
     [
       renderVerdict(result, verdict, paint, width),
       renderReportBlock({ list: remarks }, paint, width),
@@ -170,7 +171,7 @@ function renderVerdict(
 /** The fix, the command that repeats the run, and the path of the page if there is one. */
 function renderEnding(
   { replay }: Partial<Pick<Result, "replay">>,
-  { fix }: VerdictWording,
+  { fix, next }: VerdictWording,
   folder: string | undefined,
   paint: TerminalStyles,
   width: number,
@@ -179,7 +180,9 @@ function renderEnding(
     ...(fix === undefined
       ? []
       : [wrapParagraph(escapeAndTruncate(fix, 1000), width, "         ", paint.strong("Fix:     "))]),
-    ...(replay === undefined ? [] : [`Rerun:   ${paint.link(escapeAndTruncate(replay, 2000))}`]),
+    ...(next ? [wrapParagraph(escapeAndTruncate(next.text, 1000), width, "         ", paint.strong("Next:    "))] : []),
+    ...(next?.command ? [`         ${paint.link(escapeAndTruncate(next.command, 2000))}`] : []),
+    ...(replay === undefined || next?.command ? [] : [`Rerun:   ${paint.link(escapeAndTruncate(replay, 2000))}`]),
     ...(folder === undefined
       ? []
       : [`Report:  ${paint.link(escapeAndTruncate(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),

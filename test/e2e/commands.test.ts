@@ -27,7 +27,10 @@ test("harness converge passes a document CRDT and fails last-writer-wins rows, a
   expect((await converge("document")).exitCode).toBe(0);
   expect((await converge("row-lww")).exitCode).toBe(1);
   const compared = await startHarness(["compare", "document/latest/report.html", "row-lww/latest/report.html"], cwd);
-  expect(compared).toMatchObject({ exitCode: 1, stdout: expect.stringContaining("New failures: row-lww") });
+  expect(compared).toMatchObject({
+    exitCode: 1,
+    stdout: expect.stringMatching(/FAILED +The change causes .* new failure/),
+  });
   const { correctness, defects } = JSON.parse(readFileSync(join(cwd, "harness-results/latest/result.json"), "utf8"));
   expect(correctness.filter(({ fails }) => fails)).toHaveLength(defects.length);
 });

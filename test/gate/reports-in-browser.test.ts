@@ -184,7 +184,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     const { page } = await open("compare", result, { viewport: { width: 390, height: 800 } });
     const cells = page.locator(".picture > .scroll tbody tr").first().locator("td");
     const heads = await cells.evaluateAll((all) => all.map((one) => getComputedStyle(one, "::before").content).join());
-    expect(heads).toMatch(/Base.*Head.*Change.*Verdict/);
+    expect(heads).toMatch(/Base.*Head.*Verdict.*Change/);
     await close(page);
   });
 

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -70,6 +70,29 @@ test.each([
   expect((await execa("bash", ["-ec", script], { cwd, env: { CODE: `${code}` }, reject: false })).exitCode).toBe(
     expected,
   );
+});
+
+test("the comparison of the CI workflow settles an unclear result in the base's checkout", () => {
+  expect(scriptOf("Compare", lock, folderForTest())).toContain('head.html --settle "$RUNNER_TEMP"/base ');
+});
+
+test.each([
+  [1, 2, undefined],
+  [2, 3, "3"],
+  [30, 30, "30"],
+])("with %d earlier results, the nightly job keeps %d and compares %s", async (earlier, kept, compared) => {
+  const cwd = folderForTest();
+  const history = join(cwd, "history/lock");
+  for (const folder of [history, join(cwd, "harness-results/lock-99")]) mkdirSync(folder, { recursive: true });
+  for (let night = 0; night < earlier; night++) writeFileSync(join(history, `lock-${10 + night}.json`), "");
+  writeFileSync(join(cwd, "harness-results/lock-99/result.json"), "");
+  const { steps } = parse(makeWorkflow([lock], readProject(cwd)).contents).jobs.nightly;
+  const [restore, judge, save] = steps.slice(-4);
+  expect(save.with.key.startsWith(restore.with["restore-keys"])).toBe(true);
+  const countResults = 'npx() { printf "%s\\n" "$@" | grep -c json; }\n';
+  const { stdout } = await execa("bash", ["-ec", countResults + judge.run], { cwd, env: { RUNNER_TEMP: cwd } });
+  expect(/^\d+$/.exec(stdout)?.[0]).toBe(compared);
+  expect([readdirSync(history).length, readdirSync(history).at(-1)]).toEqual([kept, "lock-99.json"]);
 });
 
 test("the CI workflow runs composer install in the base checkout when it compares a PHP lock", async () => {

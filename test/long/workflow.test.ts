@@ -67,10 +67,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     return [codes, readFileSync(env.GITHUB_STEP_SUMMARY, "utf8")];
   }
   commit(1, "// A harmless change.");
-  expect(await runJob(jobs.compare)).toEqual([
-    [0, 0, 0],
-    expect.stringContaining("no regression beyond the threshold"),
-  ]);
+  expect(await runJob(jobs.compare)).toEqual([[0, 0, 0], expect.stringContaining("Nothing got worse")]);
   commit(5);
-  expect(await runJob(jobs.compare)).toEqual([[0, 0, 1], expect.stringContaining("Slower")]);
+  expect(await runJob(jobs.compare)).toEqual([[0, 0, 1], expect.stringContaining("The change is slower")]);
 });

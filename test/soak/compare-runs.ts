@@ -1,6 +1,15 @@
-import { appendFileSync, existsSync, mkdirSync, readFileSync, realpathSync } from "node:fs";
-import { availableParallelism } from "node:os";
-import { join } from "node:path";
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempDisposableSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  symlinkSync,
+} from "node:fs";
+import { availableParallelism, tmpdir } from "node:os";
+import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { keepLoaded } from "./load.ts";
 
@@ -20,6 +29,8 @@ export interface PlannedRun {
   /** The value of the lock's LOCK_CHANGE variable, or `none`. */
   change: string;
   machine: "idle" | "busy" | "one-core";
+  /** For the change `drift`: how long each acquire spins. */
+  spinMs?: number;
 }
 
 export interface StoredRun extends PlannedRun {
@@ -40,13 +51,28 @@ export async function storeRun(planned: PlannedRun, folder: string, bin: string,
   const launcher = machine === "one-core" ? ["taskset", "-c", String(seed % availableParallelism())] : [];
   const [file, ...args] = [...launcher, process.execPath, bin, "lock", ...LOCKS[lock], "--duration", duration];
   if (change !== "none") args.push(...ONLY_METRICS);
-  const options = { env: { LOCK_CHANGE: change }, reject: false };
+  const options = { env: { LOCK_CHANGE: change, LOCK_SPIN_MS: planned.spinMs?.toString() }, reject: false };
   const { exitCode } = await execa(file, [...args, "--seed", String(seed), "--out", out], options).finally(load.stop);
   const report = realpathSync(join(out, "latest", "report.html"));
   appendFileSync(
     listOf(folder),
     `${JSON.stringify({ ...planned, report, exitCode, meanRunnable: load.meanRunnable() })}\n`,
   );
+}
+
+/** Runs the second step of the generated workflow on two stored runs of unchanged code, and returns its exit code. */
+export async function settlePair(
+  base: StoredRun,
+  head: StoredRun,
+  folder: string,
+  bin: string,
+): Promise<number | undefined> {
+  // The code is unchanged, so links to this folder's files serve as the base's checkout.
+  using checkout = mkdtempDisposableSync(join(tmpdir(), "holdfast-soak-base-"));
+  for (const name of readdirSync(".")) symlinkSync(resolve(name), join(checkout.path, name));
+  const load = keepLoaded([base, head].some(({ machine }) => machine === "busy") ? changingLoad : 0);
+  const args = [bin, "compare", base.report, head.report, "--settle", checkout.path, "--out", join(folder, "settled")];
+  return (await execa(process.execPath, args, { reject: false }).finally(load.stop)).exitCode;
 }
 
 /** Reads the runs that are already stored in the folder. */

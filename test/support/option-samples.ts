@@ -116,7 +116,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     shards: [["2"], AGENTS],
     agentQueue: [["other"], AGENTS],
   },
-  compare: { pairs: [["3"]], round: [["1s"]], seed: [["2"]] },
+  compare: { settle: [["test"]], pairs: [["3"]], round: [["1s"]], seed: [["2"]] },
   converge: {
     crdtArgs: [['{"width":2}'], { crdt: "document" }],
     regions: [["2"]],

@@ -16,7 +16,12 @@ export const command = defineCommand({
       summary:
         "A run's folder, a result.json, a report.html, or latest. With --run: a configuration file, options in quotes, or a build",
     },
-    { name: "HEAD", summary: "The changed version, in the same form as the base. Default: the latest run" },
+    {
+      name: "HEAD",
+      summary:
+        "The changed version, in the same form as the base. Default: the latest run. With three or more runs, the newest is judged against the others",
+      many: true,
+    },
   ],
   options: compareOptionTable,
   examples: [
@@ -61,10 +66,12 @@ export const command = defineCommand({
       }
       return await reportRun(await runInterleavedComparison(turns, io), turns, io);
     }
-    const { compareStoredResults } = await import("../../commands/compare/run.ts");
+    const { compareStoredResults } = await import("../../commands/compare/stored.ts");
     const request = await makeCompareRequest(options, positionals, context);
     if (values.dryRun) {
-      printPlan(serializePlan({ base: request.sides[0], head: request.sides[1] ?? "latest" }), values.json, io);
+      const [base, head = "latest"] = request.sides;
+      const plan = request.sides.length > 2 ? { runs: request.sides } : { base, head };
+      printPlan(serializePlan(plan), values.json, io);
       return 0;
     }
     return await reportRun(await compareStoredResults(request, io), request, io);

@@ -59,7 +59,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
       nightly: makeJob(
         "nightly",
         ["schedule", "workflow_dispatch"],
-        [...first, ...subjects.flatMap(listNightlySteps)],
+        [...first, ...subjects.flatMap(listNightlySteps), ...listTrendSteps(subjects, folder)],
         project,
       ),
     },
@@ -154,6 +154,42 @@ const listNightlySteps = (subject: Subject): object[] =>
     run: runHarness(command, REPORTS, subject),
   }));
 
+const KEPT_NIGHTLY_RESULTS = 30;
+
+/** Keeps the nightly results in GitHub's cache, and judges the newest against the earlier ones. */
+function listTrendSteps(subjects: readonly Subject[], folder: string): object[] {
+  // A service has several nightly runs, and each already fails on any finding.
+  const followed = subjects.filter(({ id }) => id !== "app");
+  if (followed.length === 0) return [];
+  const path = `${expression("runner.temp")}/history`;
+  // A cache cannot be changed, so each run saves a new one. The prefix restores the newest.
+  const prefix = `holdfast-history-${folder.replace(/\W+/g, "_")}-`;
+  const key = `${prefix}${expression("github.run_id")}-${expression("github.run_attempt")}`;
+  const judge = ({ id, name }: Subject) =>
+    script(
+      `history="$RUNNER_TEMP/history/${id}"`,
+      'mkdir -p "$history"',
+      `for run in harness-results/${id}-*/; do cp "$run/result.json" "$history/$(basename "$run").json"; done`,
+      `ls -r "$history"/*.json | tail -n +${KEPT_NIGHTLY_RESULTS + 1} | while read -r old; do rm "$old"; done`,
+      'set -- "$history"/*.json',
+      'if [ "$#" -lt 3 ]; then',
+      `  echo "A trend of ${name} needs three runs, and has $#." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
+      "  exit 0",
+      "fi",
+      "# A noisy night blocks nothing, because the next night is judged against the same history.",
+      `${HARNESS} compare "$@" --allow-inconclusive ${REPORTS}`,
+    );
+  return [
+    { uses: "actions/cache/restore@v5", if: EVEN_AFTER_FAILURE, with: { path, key, "restore-keys": prefix } },
+    ...followed.map((subject) => ({
+      name: `Judge the trend of ${subject.name}`,
+      if: EVEN_AFTER_FAILURE,
+      run: judge(subject),
+    })),
+    { uses: "actions/cache/save@v5", if: EVEN_AFTER_FAILURE, with: { path, key } },
+  ];
+}
+
 /** The base has a checkout and packages of its own, so that a new version of a dependency counts as a change. */
 function listCompareSteps(
   subjects: readonly Subject[],
@@ -187,8 +223,8 @@ function listCompareSteps(
       `  echo "The base cannot test ${subject.name}, so nothing was compared." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
       "  exit 0",
       "fi",
-      "# Exit code 2 means that the result is inconclusive. Run the job again, or accept that with --allow-inconclusive.",
-      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --out harness-results ${REPORTS}`,
+      "# If noise leaves the reports unclear, --settle runs both versions again, interleaved, and uses that verdict.",
+      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --settle ${inBase(folder)} --out harness-results ${REPORTS}`,
     );
   };
   return [

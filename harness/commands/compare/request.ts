@@ -16,7 +16,8 @@ import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../
 import { commonOptions } from "../config/common-options.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
-import type { ComparedCommandName, CompareRequest, ComparisonSide, InterleavedCompareRequest } from "./run.ts";
+import type { ComparedCommandName, ComparisonSide } from "./pairs.ts";
+import type { CompareRequest, InterleavedCompareRequest } from "./run.ts";
 
 export const compareOptionTable = { ...compareOptions, ...commonOptions } as const;
 
@@ -30,7 +31,12 @@ export async function makeCompareRequest(
   decided: { seed?: number } = {},
 ): Promise<CompareRequest> {
   const { values } = options;
-  refuseImpossible(options);
+  refuseImpossible(options, sides);
+  const settleIn = values.settle === undefined ? undefined : resolve(context.cwd, values.settle);
+  if (settleIn !== undefined && !statSync(settleIn, { throwIfNoEntry: false })?.isDirectory())
+    throw invalidOptionsError(
+      `--settle ${values.settle}: there is no such folder. Check out the base there, and install its packages.`,
+    );
   return {
     ...(await resolveCommandOptions(
       ["compare", ...sides.map(shellQuote)].join(" "),
@@ -40,6 +46,7 @@ export async function makeCompareRequest(
       decided as Record<string, number>,
     )),
     sides,
+    settleIn,
     statistics: {
       paired: values.run || values.calibrate,
       thresholds: thresholdsOf(values.threshold),
@@ -99,8 +106,12 @@ function thresholdsOf(list: CompareFlags["values"]["threshold"]): Record<string,
   return Object.fromEntries(list.map(({ metric, share }) => [metric, share]));
 }
 
-function refuseImpossible({ values, origins }: CompareFlags): void {
+function refuseImpossible({ values, origins }: CompareFlags, sides: readonly string[]): void {
   const runs = values.run || values.calibrate;
+  if (values.run && sides.length > 2)
+    throw invalidOptionsError(`--run takes BASE and HEAD, but got ${sides.length} arguments. Put each in quotes.`);
+  if (values.settle !== undefined && (runs || sides.length > 2))
+    throw invalidOptionsError("--settle applies only to two stored results. Remove it.");
   const pointless = (["common", "pairs", "round", "seed"] as const).find(
     (key) => !runs && isSetByUser(origins[key]) && origins[key]?.kind !== "file",
   );

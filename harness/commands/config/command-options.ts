@@ -60,6 +60,12 @@ export const compareOptions = {
     summary: "Also compare the raw timings of two stored results. Use this only on a dedicated machine",
   }),
 
+  settle: option({
+    group: runs,
+    type: stringParser("DIR"),
+    examples: ["../base"],
+    summary: "If two stored results are unclear, run both again, interleaved: the base in DIR, and the head here",
+  }),
   run: flag({
     group: runs,
     summary: "Run BASE and HEAD now, interleaved. This detects smaller slowdowns than comparing stored results",

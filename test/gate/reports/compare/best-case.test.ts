@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { compareHeadline } from "../../../../reports/summary/compare.ts";
+import { listComparisonNotes } from "../../../../reports/documents/compare-summary.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
 
@@ -13,12 +13,10 @@ const judge = (base, head, options = {}) =>
 const regressed = ({ metrics }) =>
   metrics.filter(({ gated, verdict }) => gated && verdict === "regressed").map(({ metric }) => metric);
 
-test("comparing an unchanged lock on a busy machine passes, and the verdict states the largest slowdown that is still possible", () => {
+test("comparing an unchanged lock on a busy machine passes without a caveat", () => {
   const result = judge(run(), run({}, BUSY));
   expect([result.status, result.verdict]).toEqual(["passed", "unchanged"]);
-  expect(compareHeadline(result)).toMatch(
-    /Any rise in the best-case cost is at most 60 µs \(p50\) and 0\.45 ms \(p99\)/,
-  );
+  expect(listComparisonNotes(result).join()).not.toContain("Noise could hide");
 });
 
 test.each([
@@ -38,8 +36,10 @@ test.each([
   },
 );
 
-test("a passing comparison's headline admits a larger undetected slowdown if the head run's best-case p99 latency was noisy", () => {
-  expect(compareHeadline(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain("4.70 ms (p99)");
+test("a passing comparison admits a possible undetected slowdown if the head run's best-case p99 latency was noisy", () => {
+  expect(listComparisonNotes(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain(
+    "Noise could hide a regression in: Best-case cost p99.",
+  );
 });
 
 test("a comparison reports no regression for an unchanged lock with a fixed sleep when the head run's machine is faster", () => {

@@ -150,15 +150,15 @@ describe("comparing runs with only 20 requests per round", () => {
   it("rounds of 20 requests are enough for a comparison to detect a lock that became 60 ms slower", () => {
     const result = compared(short(), short({ seed: 2, addedMs: 60 }), { warmupRounds: 1 });
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(compareHeadline(result)).toContain("acquire p50 110 times");
+    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.573 ms to 60.6 ms");
   });
 
   it("a comparison of short rounds passes on the tested metrics, and lists how many samples the others need", () => {
     const result = compared(short(), short({ seed: 2 }));
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
-    expect(shown).toContain("no regression beyond the threshold in 3 metrics.");
-    expect(shown).toContain("Tested: acquire p50, response p50 and share of jobs done.");
+    expect(shown).toContain("Also the same: response time, share of jobs done.");
+    expect(result.statusReason).toContain("Tested: acquire p50, response p50 and share of jobs done.");
     expect(shown).toContain("Too few samples for acquire p90/p99 and response p90/p99 (20 per round, 500 needed)");
     expect(shown).not.toContain("every metric");
   });
@@ -174,14 +174,14 @@ describe("comparing runs with only 20 requests per round", () => {
   it("a doubled tail latency makes the comparison inconclusive, and the terminal, Markdown, HTML and JUnit reports show it", () => {
     const result = compared(short(), slowTail(2));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "unknown" });
-    expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)?%.* may be noise/);
+    expect(compareHeadline(result)).toMatch(/acquire p90 may be worse, but the runs are too noisy/);
     expect(metric(result, "acquire.p90")).toMatchObject({
       gated: false,
       looksWorse: true,
       note: "not tested: 20 samples per round, 50 needed",
     });
     for (const reporter of ["terminal", "markdown", "html", "junit"])
-      expect(reported(reporter, result), reporter).toMatch(/acquire p90/);
+      expect(reported(reporter, result), reporter).toMatch(/acquire p90/i);
     expect(reported("github", result)).toMatch(/^::warning /);
     // A faster tail does not make the verdict inconclusive.
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
@@ -190,7 +190,7 @@ describe("comparing runs with only 20 requests per round", () => {
   it("a comparison fails for a drastic slowdown, even with few rounds", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
-    expect(compareHeadline(result)).toContain("acquire p50 100 times");
+    expect(compareHeadline(result)).toContain("acquire p50 rose from 0.595 ms to 60.6 ms");
     expect(regressionNeedsConfirmation(result)).toBe(true);
   });
 
@@ -426,9 +426,7 @@ describe("the report of a threshold calibration", () => {
   };
 
   it("compare --calibrate on a quiet machine says that the default thresholds are sufficient", () => {
-    expect(compareHeadline(calibrated(0.001))).toMatch(
-      /^Calibrated: noise reaches ±.* the default thresholds are sufficient\.$/,
-    );
+    expect(compareHeadline(calibrated(0.001))).toMatch(/^Noise reaches ±.* the default thresholds are sufficient\.$/);
     expect(thresholdFlags(calibrated(0.001))).toEqual([]);
   });
 
@@ -469,10 +467,10 @@ describe("comparing two stored runs", () => {
     expect(compared({ ...base, replay: `${base.replay} --queue-on own` }, head, stored).comparable).toBe(false);
   });
 
-  it("a comparison of stored real-time runs labels its spread as a range, not as a 95% CI", () => {
+  it("a comparison of stored real-time runs is unclear, says that it blocks the job, and claims no 95% CI", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
     expect(result.status).toBe("unknown");
-    expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");
+    expect(reported("terminal", result, { width: 200 })).toContain("This blocks the CI job (exit code 2).");
     expect(reported("markdown", result)).not.toContain("(95% CI)");
   });
 

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { comparisonChangeTable } from "../../../../reports/documents/compare-summary.ts";
-import { compareHeadline, describeDetectableSlowdowns } from "../../../../reports/summary/compare.ts";
+import { comparisonChangeTable, listComparisonNotes } from "../../../../reports/documents/compare-summary.ts";
+import { compareHeadline } from "../../../../reports/summary/compare.ts";
+import { listComparisonRows } from "../../../../reports/summary/compare-rows.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
 
@@ -53,16 +54,15 @@ test("a comparison's timings are inconclusive if the machine stalled during the 
   });
 });
 
-test("a comparison that fails because the lock needs an extra round trip still notes that a busy machine disturbed the latency benchmark", () => {
-  const notesOf = (disturbedShare) =>
-    describeDetectableSlowdowns(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
+test("a comparison notes that a busy machine disturbed the latency benchmark", () => {
+  const notesOf = (disturbedShare) => listComparisonNotes(judge({}, { disturbedShare })).join(" ");
   expect(notesOf(0.9)).toContain("The machine disturbed a latency benchmark");
   expect(notesOf(0.04)).not.toContain("disturbed");
 });
 
-test("a comparison's headline names the worst slowdown and the extra round trip that caused it", () => {
+test("a comparison's headline names the extra round trip that caused a slowdown", () => {
   expect(compareHeadline(judge({}, { slower: 2, acquire: { roundTrips: 2 } }))).toMatch(
-    /set-nx, Acquire p\d+ \+\d.*\. Acquire now takes 2 round trips instead of 1\.$/,
+    "The change is slower: acquire now takes 2 round trips instead of 1.",
   );
 });
 
@@ -89,20 +89,16 @@ const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, .
     leaks: { timers: 0, listeners: 0, connections: 0, ...leaks },
   },
 });
-const rowOf = (result, label) =>
-  comparisonChangeTable(result)[0]
-    .table.rows.find(([name]) => name === label)
-    .slice(1)
-    .map((cell) => cell.text ?? cell);
+const rowOf = (result, label) => listComparisonRows(result).find(({ name }) => name === label);
 
 test.each([
-  [{ failed: 312, stalled: 31 }, ["failedCalls"], "Failed or refused calls 0 → 312"],
-  [{ failed: 312, stalled: 310 }, [], "The machine may be the cause"],
-  [{ cycleMs: 1.4 }, ["cpu"], "now uses 1.40 ms of processor time instead of 0.40 ms"],
-  [{ cycleMs: 0.42 }, [], "no new failure"],
-  [{ cycleMs: 4, referenceMs: 2 }, [], "no new failure"],
+  [{ failed: 312, stalled: 31 }, ["failedCalls"], "failed or refused calls rose from 0 of 1,500 to 312 of 1,500"],
+  [{ failed: 312, stalled: 310 }, [], "Failed or refused calls may be worse"],
+  [{ cycleMs: 1.4 }, ["cpu"], "CPU time per lock rose from 0.400 ms to 1.40 ms"],
+  [{ cycleMs: 0.42 }, [], "too noisy to tell whether acquire p50"],
+  [{ cycleMs: 4, referenceMs: 2 }, [], "too noisy to tell whether acquire p50"],
   [{ timers: 1 }, ["leaks.timers"], "each acquire now leaves one timer running"],
-  [{ timers: 0.1 }, [], "no new failure"],
+  [{ timers: 0.1 }, [], "too noisy to tell whether acquire p50"],
   [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
   [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
 ])(
@@ -117,28 +113,28 @@ test("machine stalls in the latency benchmark hide neither lower peak throughput
   expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
 });
 
-test("a comparison marks halved peak throughput as 'Looks worse' if the lock leaks timers, even though throughput without the lock halved too", () => {
-  const result = judge(measured(), { machine: 2, ...measured({ timers: 1 }) });
-  expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
-});
-
-test("a comparison shows each run's peak throughput with its percentage of the no-lock throughput, and computes the change from those", () => {
-  const row = rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s");
-  expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−37.5% \(−50.0% adjusted/), "Worse"]);
+test("a comparison corrects the base's peak throughput for the machine, so that the change follows from the two values", () => {
+  expect(rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s")).toMatchObject({
+    base: "3,500",
+    head: "1,750",
+    isCorrected: true,
+    word: "worse",
+    change: "−50% (allowed: −9%)",
+  });
 });
 
 test.each([
-  [{}, "Acquire p50", "Same", "unchanged"],
-  [{}, "Duplicate jobs", "Same", "unchanged"],
-  [{ duplicated: 2 }, "Duplicate jobs", "Unclear", "broke"],
-  [{ keptShare: 0.65 }, "Peak jobs/s", "Unclear", "unchanged"],
-  [{ machine: 10 }, "Acquire p50", "Unclear", "inconclusive"],
-  [{ slower: 1.5, cores: 4 }, "Acquire p50", "Looks worse", "inconclusive"],
+  [{}, "Acquire p50", "same", "unchanged"],
+  [{}, "Duplicate jobs", "same", "unchanged"],
+  [{ duplicated: 2 }, "Duplicate jobs", undefined, "broke"],
+  [{ keptShare: 0.65 }, "Peak jobs/s", undefined, "unchanged"],
+  [{ machine: 10 }, "Acquire p50", "unclear", "inconclusive"],
+  [{ slower: 1.5, cores: 4 }, "Acquire p50", "unclear", "inconclusive"],
 ])(
   "if the head run has %j, the metric %s is shown as %s, and the comparison's verdict is %s",
   (head, label, word, verdict) => {
     const result = judge({}, head);
-    expect([rowOf(result, label).at(-1), result.verdict]).toEqual([word, verdict]);
+    expect([rowOf(result, label).word, result.verdict]).toEqual([word, verdict]);
     expect(result.statusReason).not.toContain("Round trips");
   },
 );
@@ -174,7 +170,7 @@ test.each([
   },
 );
 
-test("a comparison's table has a footnote that explains its bracketed ratios only if a displayed row contains one", () => {
-  expect(comparisonChangeTable(judge({}, {})).slice(1)).toEqual([expect.stringContaining("ratios in brackets")]);
-  expect(comparisonChangeTable(judge({}, {}), 2).slice(1)).toEqual([]);
+test("a comparison explains a correction for the machine only if a shown row has one", () => {
+  const footnotes = (head) => comparisonChangeTable(judge({}, head)).filter((block) => /^\* Corrected/.test(block));
+  expect([footnotes({ machine: 0.8, keptShare: 0.35 }).length, footnotes({}).length]).toEqual([1, 0]);
 });

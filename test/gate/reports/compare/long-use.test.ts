@@ -36,25 +36,33 @@ test.each([
 
 test("the headline names the cause, and a threshold accepts it", () => {
   const sides = [run(), run({ stallMs: 20, costs: [1, 1, 2, 2, 3, 3] })] as const;
-  expect(compareHeadline(judge(...sides))).toMatch(/to 3 times after 12,000 calls.*blocks the event loop for 20/);
+  expect(compareHeadline(judge(...sides))).toContain("to 3 times after 12,000 calls");
+  expect(compareHeadline(judge(run(), run({ stallMs: 20 })))).toContain("blocks the event loop for 20");
   expect(judge(...sides, { thresholds: { stall: 9, growth: 3 } }).status).toBe("passed");
 });
 
 const rowsOf = (result) => comparisonChangeTable(result)[0].table.rows;
 
-test("a tolerated rise is not called the same", () => {
+test("a tolerated rise is shown with the rise that is allowed", () => {
   const row = rowsOf(judge(run(), run({}, { p99Ms: 0.42 }))).find(([name]) => name === "Best-case cost p99");
-  expect(row.at(-1).text).toBe("Within threshold");
+  expect(row.slice(1)).toMatchObject(["0.300 ms", "0.420 ms", { text: "same" }, "+40% (allowed: +150%)"]);
 });
 
 test("a regression stands above a finding that both runs accept", () => {
-  const accepted = { group: "lock", what: "old", change: "remained", base: "accepted", head: "accepted", fails: false };
+  const accepted = {
+    group: "set-nx",
+    what: "old",
+    change: "remained",
+    base: "accepted",
+    head: "accepted",
+    fails: false,
+  };
   const rows = rowsOf({ ...judge(run(), run({ stallMs: 20 })), correctness: [accepted] });
-  expect(rows.slice(0, 2).map(([name]) => name)).toEqual(["Recurring event loop stall", "lock: old"]);
+  expect(rows.slice(0, 2).map(([name]) => name)).toEqual(["Recurring event loop stall", "old"]);
 });
 
-test("the headline says when a change is relative to PINGs", () => {
+test("the headline gives the base's cost on the head's machine", () => {
   const slow = (referenceMs) => compareHeadline(judge(run(), run({}, { p50Ms: 8, p99Ms: undefined, referenceMs })));
-  expect(slow(0.22)).toContain("p50 18 times relative to PINGs");
-  expect(slow(0.1)).toContain("p50 40 times.");
+  expect(slow(0.22)).toContain("takes 8.00 ms instead of 0.440 ms");
+  expect(slow(0.1)).toContain("takes 8.00 ms instead of 0.200 ms");
 });

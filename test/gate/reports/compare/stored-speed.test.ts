@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { describeDetectableSlowdowns } from "../../../../reports/summary/compare.ts";
+import { listComparisonNotes } from "../../../../reports/documents/compare-summary.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { latency } from "../../../fixtures/results/lock-result.ts";
 import { referencedLockResult as run } from "../../../fixtures/results/referenced-result.ts";
@@ -46,11 +46,9 @@ describe("comparing two stored runs that also timed plain Redis round trips", ()
     expect(regressed(judge({}, head))).toEqual(expected);
   });
 
-  test("a comparison of stored runs fails just above the slowdown limit that it prints, and not just below it", () => {
-    const same = judge({}, {});
-    expect(describeDetectableSlowdowns(same)).toEqual([
-      expect.stringMatching(/Failure thresholds: acquire p10 \+0.16 ms, throughput −60%/),
-    ]);
+  test("a comparison of stored runs fails just above its threshold, and not just below it", () => {
+    const { base, threshold } = judge({}, {}).metrics.find(({ metric }) => metric === "acquire.p10");
+    expect(base * threshold).toBeCloseTo(0.165, 2);
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["unknown", "failed"]);
   });
 
@@ -123,7 +121,7 @@ describe("comparing with a stored run that did not time plain Redis round trips"
         status: "failed",
         statusReason: expect.stringContaining("too large to be explained by different machines"),
       });
-      expect(describeDetectableSlowdowns(result)).toEqual([expect.stringContaining("grows 20-fold")]);
+      expect(listComparisonNotes(judge(base, head))).toContainEqual(expect.stringContaining("grows 20-fold"));
     },
   );
 

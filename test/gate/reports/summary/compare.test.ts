@@ -3,6 +3,7 @@ import type { CompareResult } from "../../../../harness/results/compare-schema.t
 import {
   baseAndHeadLabels,
   compareHeadline,
+  comparisonVerdict,
   suggestMoreComparisonRounds,
 } from "../../../../reports/summary/compare.ts";
 import {
@@ -10,6 +11,7 @@ import {
   changeRows,
   regressedComparison,
   storedComparison,
+  unchangedComparison,
 } from "../../../fixtures/results/compare-result.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 
@@ -35,7 +37,7 @@ describe("a comparison that was interrupted before both base and head had run a 
   });
 
   it("a comparison that finished but could test no metric says so in its headline, unlike an interrupted one", () => {
-    expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and no metric could be tested.");
+    expect(compareHeadline(empty("passed"))).toBe("The change could not be judged.");
   });
 });
 
@@ -49,7 +51,7 @@ describe("a comparison with a new correctness failure", () => {
     fails,
   });
 
-  it("a failed comparison's headline names each lock or data type once", () => {
+  it("a failed comparison's headline counts the new failures, and names the first", () => {
     const correctness = [
       broke("LOST-UPDATE", "row-lww"),
       broke("gone", "row-lww", false),
@@ -57,13 +59,16 @@ describe("a comparison with a new correctness failure", () => {
       broke("DIVERGED", "other"),
     ];
     expect(compareHeadline({ ...storedComparison(), verdict: "broke", correctness })).toBe(
-      "New failures: row-lww (LOST-UPDATE, ADD-LOST, CAUSALITY and 2 more) and other (DIVERGED).",
+      "The change causes 6 new failures: row-lww: LOST-UPDATE; row-lww: ADD-LOST; 4 more.",
     );
   });
 
-  it("a new failure does not hide a regression in the headline", () => {
+  it("a new failure does not hide a regression in the verdict", () => {
     const both = { ...regressedComparison(), verdict: "broke", correctness: [broke("exclusion", "set-nx")] };
-    expect(compareHeadline(both)).toMatch(/^New failures: set-nx \(exclusion\)\. Also worse: .*acquire/);
+    expect(comparisonVerdict(both)).toMatchObject({
+      headline: "The change causes a new failure: exclusion.",
+      reason: expect.stringMatching(/^Also, acquire p50 rose/),
+    });
   });
 });
 
@@ -82,22 +87,21 @@ describe("the labels of a comparison's base and head", () => {
 });
 
 describe("the changes of a comparison", () => {
-  it("a comparison's changes are listed worst first, each with its interval and verdict", () => {
+  it("a comparison's changes are listed worst first, each with one word and one change", () => {
     const rows = changeRows(regressedComparison());
     expect(rows[0]).toMatchObject({
-      word: "Worse",
-      what: "acquire p50",
+      word: "worse",
+      what: "Acquire p50",
       tone: "bad",
     });
-    expect(rows[0]?.change).toMatch(/% \(.* to .*%\)$/);
-    expect(rows.at(-1)?.word).toBe("Same");
-    expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure" });
+    expect(rows[0]?.change).toBe("+505% (allowed: +8%)");
+    expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "worse", change: "new failure" });
   });
 
   it("a comparison of two --sweep runs has a row for each swept value", () => {
     const { metrics, ...result } = regressedComparison();
     const steps = ["1 key", "8 keys"].flatMap((step) => metrics.map((metric) => ({ ...metric, step })));
-    expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "Worse")).toHaveLength(
+    expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "worse")).toHaveLength(
       2 * metrics.filter(({ verdict }) => verdict === "regressed").length,
     );
   });
@@ -110,7 +114,7 @@ describe("the changes of a comparison", () => {
     }));
     // Halving the width of a confidence interval takes four times as many pairs.
     expect(suggestMoreComparisonRounds({ ...comparison, metrics })).toBe(
-      "About 50 pairs (7 min) would detect a change of ±5.0%.",
+      "About 50 pairs (7 min) would detect a change of 5.0%.",
     );
     expect(suggestMoreComparisonRounds(comparison)).toBeUndefined();
   });
@@ -123,25 +127,24 @@ describe("a comparison without a clear result", () => {
     return { ...rest, verdict: "inconclusive", metrics: [{ ...metric, name: "yjs: schedules per second" }] };
   };
 
-  it("an inconclusive comparison's headline names the unclear metric, and counts the failures that did not recur", () => {
-    const gone = {
-      change: "vanished" as const,
-      group: "yjs",
-      what: "DIVERGED",
-      base: "1 time",
-      head: "none",
-      fails: false,
-    };
-    expect(compareHeadline({ ...unclear(), correctness: [gone, gone] })).toBe(
-      "Inconclusive: 2 failures from the base run did not recur, and yjs: schedules per second gave no clear result.",
-    );
-  });
-
-  it("a comparison's table omits the base and head medians if they move in the opposite direction to the change measured round by round", () => {
-    const { metrics, ...rest } = { ...unclear(), correctness: [] };
-    const values = (effect: number) =>
-      changeRows({ ...rest, metrics: [{ ...metrics[0]!, base: 25, head: 24, effect }] })[0]?.head;
-    expect(values(0.058)).toBe("");
-    expect(values(-0.04)).toContain("24");
+  it("an inconclusive comparison names the unclear figure, and prints the command that settles it in every format", () => {
+    const result = { ...unclear(), status: "unknown", settleWith: "npx harness compare a b --settle ../base" };
+    expect(compareHeadline(result)).toBe("The runs are too noisy to tell whether schedules per second got worse.");
+    for (const reporter of ["terminal", "markdown", "html", "github"]) {
+      const shown = reported(reporter, result, { width: 120 }).replace(/\s+/g, " ");
+      expect(shown, reporter).toContain("This blocks the CI job");
+      expect(shown, reporter).toContain("compare a b --settle ../base");
+    }
   });
 });
+
+it.each(Object.entries({ regressedComparison, storedComparison, unchangedComparison }))(
+  "each change in %s follows from the two values beside it",
+  (_, make) => {
+    const rows = changeRows(make()).filter(({ change }) => change !== "");
+    expect(rows).not.toEqual([]);
+    const read = (text: string) => Number.parseFloat(text.replace("*", "").replace("−", "-"));
+    for (const { base, head, change } of rows)
+      expect(read(head) / read(base) / (1 + read(change) / 100)).toBeCloseTo(1, 1);
+  },
+);

@@ -20,17 +20,19 @@ test.each(
     "an inconclusive comparison": storedComparison,
     "interleaved lock runs": () => compared(noisyLockResult({ seed: 1 }), noisyLockResult({ seed: 2 })),
   }),
-)("the terminal output of a passing %s run fits in 20 lines", (_, make) => {
+)("the terminal output of a passing %s run fits on one screen", (_, make) => {
   const result = make();
   expect(result.status).toBe("passed");
-  expect(terminalReporter.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
+  expect(terminalReporter.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(
+    result.kind === "compare" ? 24 : 20,
+  );
 });
 
 test("a comparison of convergence searches shows their schedules per second, but fails on a drop only if a threshold is set for it", () => {
   const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
   for (const paired of [true, false])
     expect(terminalReporter.onResult(compare({ paired }), context).stdout).toMatch(
-      /100 schedules\/s +Not tested\n\nPASSED/,
+      /only for information.*100 schedules\/s\n\nPASSED/s,
     );
   expect(compare({ thresholds: { schedules: 0.05 } }).status).toBe("failed");
 });

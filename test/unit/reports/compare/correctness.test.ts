@@ -25,23 +25,23 @@ const brokenLock = lockResult({ status: "failed", findings: [overlapFinding()] }
 const shortLock = { ...lock, arms: lock.arms.map((arm) => ({ ...arm, rounds: arm.rounds.slice(1) })) };
 
 test.each<[string, string, RunResult, RunResult]>([
-  ["a long search", "Fixed", exploreResult(), search(1e6)],
-  ["a short search", "Not tested", exploreResult(), search(0)],
-  ["an interrupted search", "Not tested", exploreResult(), search(1e6, "interrupted")],
-  ["a search that still has the finding", "Not tested", exploreResult(), { ...exploreResult(), defects: [] }],
-  ["many schedules of replicas", "Fixed", failedConvergeResult(), replicas(1e9)],
-  ["few schedules of replicas", "Not tested", failedConvergeResult(), replicas(0)],
-  ["another data type", "Not tested", failedConvergeResult(), convergeResult()],
-  ["a lock without a verdict", "Not tested", brokenLock, { ...lock, status: "unknown" }],
-  ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
-  ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
-  ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
+  ["a long search", "better", exploreResult(), search(1e6)],
+  ["a short search", "unclear", exploreResult(), search(0)],
+  ["an interrupted search", "unclear", exploreResult(), search(1e6, "interrupted")],
+  ["a search that still has the finding", "unclear", exploreResult(), { ...exploreResult(), defects: [] }],
+  ["many schedules of replicas", "better", failedConvergeResult(), replicas(1e9)],
+  ["few schedules of replicas", "unclear", failedConvergeResult(), replicas(0)],
+  ["another data type", "unclear", failedConvergeResult(), convergeResult()],
+  ["a lock without a verdict", "unclear", brokenLock, { ...lock, status: "unknown" }],
+  ["a lock with fewer rounds", "unclear", brokenLock, shortLock],
+  ["a lock with fewer parts", "unclear", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
+  ["a cell without a verdict", "unclear", matrix("broke"), matrix("unknown")],
 ])(
   "a comparison reports a base run's failure as fixed only if the head run could have found it again (head is %s: %s)",
   (_, word, base, head) => {
     const result = compared(base, head, { paired: false, strict: true });
     expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
-    if (word === "Not tested") expect(result.status).toBe("unknown");
+    if (word === "unclear") expect(result.status).toBe("unknown");
   },
 );
 

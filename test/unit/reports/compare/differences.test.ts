@@ -104,12 +104,12 @@ test("a comparison pairs metrics by lock name, unless each run has only one lock
     const { metrics, spectra } = compared(base, head, stored);
     return [...metrics.filter(({ metric }) => metric === "acquire.p50"), ...spectra].map(({ name }) => name);
   };
-  expect(pairs(run("a"), run("b"))).toEqual(["a → b: acquire p50", "a: acquire", "a: response"]);
+  expect(pairs(run("a"), run("b"))).toEqual(["a → b: acquire p50", "a: acquire in the rounds", "a: response"]);
   for (const [base, head] of [
     [run("a", "b"), run("b")],
     [run("b"), run("a", "b")],
   ])
-    expect(pairs(base, head)).toEqual(["b: acquire p50", "b: acquire", "b: response"]);
+    expect(pairs(base, head)).toEqual(["b: acquire p50", "b: acquire in the rounds", "b: response"]);
   const silent = { ...lock, arms: lock.arms.map((arm) => ({ ...arm, acquire: { ...arm.acquire, count: 0 } })) };
   for (const sides of [pairs(lock, silent), pairs(silent, lock)]) expect(sides).not.toContain("set-nx: acquire");
 });

@@ -18,12 +18,12 @@ const passedApp = (trial = {}, state = "held") => ({
 const appWith = (finding) => ({ ...app, findings: app.findings.map((one) => ({ ...one, ...finding })) });
 
 test.each([
-  ["the fault struck without harm", passedApp(), ["Fixed"]],
-  ["only another fault ran", passedApp({ fault: "reset" }), ["Not tested"]],
-  ["the fault missed", passedApp({ struck: false }), ["Not tested"]],
-  ["the property was not tested", passedApp({}, "not tested"), ["Not tested"]],
-  ["it has another class", appWith({ class: "other" }), ["In both"]],
-  ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
+  ["the fault struck without harm", passedApp(), ["better"]],
+  ["only another fault ran", passedApp({ fault: "reset" }), ["unclear"]],
+  ["the fault missed", passedApp({ struck: false }), ["unclear"]],
+  ["the property was not tested", passedApp({}, "not tested"), ["unclear"]],
+  ["it has another class", appWith({ class: "other" }), ["same"]],
+  ["another fault did the harm", appWith({ fault: "reset" }), ["worse", "better"]],
 ])(
   "a comparison classifies a harness app finding of the base run as fixed, not tested or still present (in the head run, %s)",
   (_, head, expected) => {
@@ -46,12 +46,12 @@ const passedSearch = (faults, more = {}) => ({
 });
 
 test.each([
-  ["the same search got further", passedSearch(["worker-kill", "reset"]), "Fixed"],
-  ["the same search ended before", passedSearch(["worker-kill", "reset"], { schedules: 2 }), "Not tested"],
-  ["the fault was not tried", passedSearch(["reset"]), "Not tested"],
-  ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested"],
-  ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
-  ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
+  ["the same search got further", passedSearch(["worker-kill", "reset"]), "better"],
+  ["the same search ended before", passedSearch(["worker-kill", "reset"], { schedules: 2 }), "unclear"],
+  ["the fault was not tried", passedSearch(["reset"]), "unclear"],
+  ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "unclear"],
+  ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "better"],
+  ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "unclear"],
 ])(
   "a comparison reports a simulation finding of the base run as fixed only if the head run retested it (in the head run, %s)",
   (_, head, word) => {

@@ -16,11 +16,26 @@ const compare = (base: ExploreResult, head: ExploreResult) => compared(base, hea
 const stop = { "worker-stop": 900 };
 
 test.each([
-  [stop, { "worker-stop": 850 }, "passed", "No new failure."],
-  [stop, { "worker-stop": 800 }, "failed", "Worse: margin for worker-stop 0.9 s → 0.8 s."],
-  [{ "worker-stop": 0 }, stop, "passed", "Better: margin for worker-stop 0 s → 0.9 s."],
-  [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
-  [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
+  [stop, { "worker-stop": 850 }, "passed", "Nothing got worse: no new failure."],
+  [stop, { "worker-stop": 800 }, "failed", "The change is worse: margin for worker-stop went from 0.9 s to 0.8 s."],
+  [
+    { "worker-stop": 0 },
+    stop,
+    "passed",
+    "Nothing got worse. The change is better: margin for worker-stop went from 0 s to 0.9 s.",
+  ],
+  [
+    { "worker-kill": 9_000 },
+    { "worker-kill": 5_000 },
+    "passed",
+    "Nothing got worse. The change is better: wait after worker-kill went from 9 s to 5 s.",
+  ],
+  [
+    stop,
+    { ...stop, "worker-kill": 5_000 },
+    "failed",
+    "The change is worse: wait after worker-kill went from about 1 s to 5 s.",
+  ],
 ])(
   "a comparison fails if a lock tolerates only shorter faults, or recovers more slowly after a worker kill (from %o to %o)",
   (base, head, status, headline) => {

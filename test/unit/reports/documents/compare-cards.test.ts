@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { buildCompareReport } from "../../../../reports/documents/compare.ts";
 import { jobOutcomeTable } from "../../../../reports/documents/lock-tables.ts";
 import { htmlReporter } from "../../../../reports/html/page.ts";
 import { binLatencies } from "../../../../reports/summary/histogram.ts";
@@ -16,32 +15,21 @@ const withPaths = {
 };
 const page = htmlReporter.onResult(withPaths, {}).files["report.html"];
 
-test("a comparison page shows duplicates, histograms and throughput above the table of changes", () => {
-  const places = [
-    "Duplicate jobs",
-    'class="histogram s-control" d=',
-    'class="histogram s1" d=',
-    "Peak jobs/s",
-    ">Worse<",
-  ].map((text) => page.indexOf(text));
+test("a comparison page shows the table of changes first, and then the histograms", () => {
+  const places = [">worse<", 'class="histogram s-control" d=', 'class="histogram s1" d='].map((text) =>
+    page.indexOf(text),
+  );
   expect(places[0]).toBeGreaterThan(0);
   expect(places).toEqual(places.toSorted((a, b) => a - b));
 });
 
-test("a comparison's HTML report has no file paths in legends, no repeated axis labels, and no line break between a lock's name and its comma", () => {
+test("a comparison's HTML report has no file paths in legends, and no repeated axis labels", () => {
   const legends = page.match(/<ul class="legend">.*?<\/ul>/g);
   expect(legends.filter((legend) => !legend.includes("Base") || legend.includes("report.html"))).toEqual([]);
   for (const drawing of page.match(/<svg viewBox="0 0 \d{3,}.*?<\/svg>/gs)) {
     const ticks = [...drawing.matchAll(/class="tick"[^>]*>([^<]*)/g)].map(([, label]) => label);
     expect(ticks).toEqual([...new Set(ticks)]);
   }
-  expect(page).toContain('<span class="whole">set-nx,</span>');
-});
-
-test("a Markdown comparison shows the headline charts' figures as a table", () => {
-  const { rows } = buildCompareReport(slower).evidence[0].instead.blocks[0].table;
-  expect(rows).toContainEqual(["Acquire p50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
-  expect(rows).toContainEqual(["Peak jobs/s", "3,800", "3,800"]);
 });
 
 test("a lock report shows acquire and release as multiples of a plain Redis round trip, if that was measured", () => {

@@ -1,17 +1,20 @@
 import { expect, it } from "vitest";
-import { forestPlot } from "../../../../reports/documents/compare.ts";
-import { regressedComparison } from "../../../fixtures/results/compare-result.ts";
+import { changeChart } from "../../../../reports/html/charts/changes.ts";
 
-it("the chart of metric changes (forest plot) draws a hundredfold change to scale, instead of clamping it", () => {
-  const [first, second] = regressedComparison().metrics;
-  if (first === undefined || second === undefined) throw new Error("the fixture has metrics");
-  const metrics = [
-    { ...first, effect: 92.5, lo: 61, hi: 111 },
-    { ...second, effect: 16.1, lo: 13, hi: 20 },
-  ];
-  const dots = [...forestPlot("f", "Effects", metrics).text.matchAll(/effect-dot" cx="([\d.]+)"/g)].map(([, x]) =>
-    Number(x),
-  );
-  expect(dots).toHaveLength(4);
-  expect(dots[0]).toBeGreaterThan((dots[1] ?? 0) + 50);
+const row = (ratio: number, threshold: number, better = "lower") => ({
+  name: "Acquire",
+  word: "worse",
+  ratio,
+  metric: { threshold, better, lo: null, hi: null },
+});
+
+it("a thousandfold change does not squeeze the other dots and bands of the chart of changes", () => {
+  const [wide] = changeChart([row(1_000, 0.3), row(1.3, 0.3), row(0.4, 1.5, "higher")] as never).text.split("narrow");
+  const bands = [...wide.matchAll(/class="threshold" x="([\d.]+)"[^>]* width="([\d.]+)"/g)];
+  const dots = [...wide.matchAll(/effect-dot" cx="([\d.]+)"/g)].map(([, x]) => Number(x));
+  expect(bands.map(([, , width]) => Number(width) > 150)).toEqual([true, true, true]);
+  // A figure that is exactly at its threshold lies on the band's edge, whichever direction is worse.
+  const edge = Number(bands[0][1]) + Number(bands[0][2]);
+  expect(dots).toEqual([edge, edge]);
+  expect(wide).toContain('<path class="effect-dot"');
 });

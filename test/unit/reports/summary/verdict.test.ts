@@ -18,7 +18,7 @@ it.each(Object.keys(exampleResults))(
 it("a report's verdict line adds the reason for the verdict if the headline does not give it", () => {
   expect(spoken("lock-failed").reason).toBe("1 defect. 1 of 2 locks failed.");
   expect(spoken("lock-unknown").reason).toBeDefined();
-  expect(spoken("compare-regressed").reason).toBeDefined();
+  expect(spoken("compare-stored").reason).toBeDefined();
 });
 
 it("a matrix in which a lock failed a scenario is reported as finished, not passed", () => {

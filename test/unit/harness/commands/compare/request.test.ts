@@ -2,12 +2,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { baseHeadRunOrder } from "../../../../../harness/commands/compare/pairs.ts";
 import {
   isSameOptionValue,
   parseBaseOrHeadArgument,
   splitShellWords,
 } from "../../../../../harness/commands/compare/request.ts";
-import { baseHeadRunOrder } from "../../../../../harness/commands/compare/run.ts";
 import { explainWhyNotComparable, listRunSettingDifferences } from "../../../../../reports/compare/compare.ts";
 import { lockResult } from "../../../../fixtures/results/lock-result.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { labelErrorWithBaseOrHead } from "../../../../../harness/commands/compare/run.ts";
+import { labelErrorWithBaseOrHead } from "../../../../../harness/commands/compare/pairs.ts";
 
 test.each([
   ["--lock nope", "--lock nope: no such lock.", "--lock nope: no such lock."],
