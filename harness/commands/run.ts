@@ -207,6 +207,11 @@ export class Run<Kind extends Result["kind"]> {
     notifyRunBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
   }
 
+  /** Replaces the function that `begin` was given, for a run whose later parts are stored in another way. */
+  continueWith(resultSoFar: ResultSoFar<Kind>): void {
+    this.#resultSoFar = resultSoFar;
+  }
+
   get hasBegun(): boolean {
     return this.#resultSoFar !== undefined;
   }

@@ -15,6 +15,8 @@ export interface ProgressState {
   violations?: number | undefined;
   /** The currently active faults. */
   faults?: readonly string[];
+  /** Live measurements, such as `1,200 jobs/min`. A terminal shows them below the progress line. */
+  figures?: readonly string[] | undefined;
 }
 
 /** Shows progress on stderr. A terminal has one line that changes. Other outputs get a new line every few seconds. */
@@ -37,34 +39,38 @@ interface ProgressOptions {
   now(): number;
 }
 
-const plainEveryMs = 5_000;
+/** A log gets about a hundred lines for a long command, but is never silent for so long that CI would end the job. */
+const plainEveryMs = ({ totalMs = 0 }: ProgressState): number => Math.min(300_000, Math.max(5_000, totalMs / 100));
 /** The minimum interval before a new phase is printed to a non-terminal output, so that short phases do not flood a log. */
 const plainPhaseMs = 1_000;
 const drawEveryMs = 100;
 
 export function createProgressDisplay({ write, inPlace, quiet, width, now }: ProgressOptions): ProgressDisplay {
-  let shown = false;
+  let shownLines = 0;
   let lastAtMs = Number.NEGATIVE_INFINITY;
   let lastPhase = "";
+  /** The escape sequences that erase the progress, and leave the cursor at the start of its first line. */
+  const erase = (): string => `\r\u001b[2K${"\u001b[1A\u001b[2K".repeat(Math.max(0, shownLines - 1))}`;
   const clear = () => {
-    if (shown) write("\r\u001b[2K");
-    shown = false;
+    if (shownLines > 0) write(erase());
+    shownLines = 0;
   };
   return {
     update(state) {
       if (quiet) return;
       const sinceMs = now() - lastAtMs;
       const isNew = state.phase !== lastPhase;
-      const everyMs = inPlace ? (isNew ? 0 : drawEveryMs) : isNew ? plainPhaseMs : plainEveryMs;
+      const everyMs = inPlace ? (isNew ? 0 : drawEveryMs) : isNew ? plainPhaseMs : plainEveryMs(state);
       if (sinceMs < everyMs) return;
       lastAtMs = now();
       lastPhase = state.phase;
       if (!inPlace) {
-        write(`${formatProgress(state)}\n`);
+        write(`${[formatProgress(state), ...(state.figures ?? [])].join(" · ")}\n`);
         return;
       }
-      write(`\r\u001b[2K${formatProgress(state, width - 1)}`);
-      shown = true;
+      const lines = [formatProgress(state, width - 1), ...flowFigures(state.figures ?? [], width - 1)];
+      write(`${erase()}${lines.join("\n")}`);
+      shownLines = lines.length;
     },
     note(text) {
       clear();
@@ -98,6 +104,17 @@ export function formatProgress(state: ProgressState, width = Number.POSITIVE_INF
     line = longer;
   }
   return line === "" ? phase.slice(0, Math.max(0, width)) : line;
+}
+
+/** Puts as many figures on each line as fit. */
+function flowFigures(figures: readonly string[], width: number): string[] {
+  const lines: string[] = [];
+  for (const figure of figures) {
+    const longer = `${lines.at(-1)} · ${figure}`;
+    if (lines.length > 0 && longer.length <= width) lines[lines.length - 1] = longer;
+    else lines.push(figure.slice(0, width));
+  }
+  return lines;
 }
 
 const formatRate = (perSecond: number): string =>

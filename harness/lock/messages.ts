@@ -32,6 +32,8 @@ export interface WorkerAssignment {
    * same lock, with its own queue and logs.
    */
   plainHandler?: WorkerAssignment | undefined;
+  /** Set in a long run, whose workers keep their process and modules from round to round, and perhaps their lock. */
+  longRun?: { keepsLock: boolean } | undefined;
 }
 
 /** How the proxy recognises the connections of a worker. */

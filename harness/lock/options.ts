@@ -1,4 +1,3 @@
-import { getHeapStatistics } from "node:v8";
 import {
   durationParser,
   flag,
@@ -100,7 +99,8 @@ export const lockOptions = {
     group: load,
     type: durationParser(),
     default: formatDurationMs(DEFAULT_DURATION_MS),
-    summary: "Total duration of the load for each lock, summed over all rounds",
+    examples: ["1min", "72h"],
+    summary: "Total duration of the load for each lock. From 2min, it is split into rounds that are judged as they end",
   }),
   rounds: option({
     group: load,
@@ -374,26 +374,6 @@ type Origins = Readonly<Record<string, OptionOrigin>>;
 type Rule = (values: LockOptionValues, given: (key: keyof LockOptionValues) => boolean) => string | undefined;
 
 const shortestRoundMs = 200;
-/** The memory that the checks need for one execution of a job, in bytes. 72,000 executions took just over 500 MB. */
-const bytesPerJobRun = 8_000;
-/** The number of baselines: each job runs twice without a lock, besides once with each lock. */
-const controls = 2;
-
-/** A simulated run with more jobs than this is split into shorter runs (parts), which are checked separately to bound memory use. */
-const maxJobsInOnePart = 36_000;
-const jobsPerPart = 3_000;
-/** The minimum length of each part of a long simulation. Faults need several seconds, even at a high job rate. */
-const shortestPartMs = 15_000;
-
-/** How many shorter runs (parts) a long simulation is split into, to bound memory use. It is not split if the user set `--rounds`. */
-export function countLongRunParts(
-  { virtual, rate, duration, sweep }: LockOptionValues,
-  hasChosenRounds: boolean,
-): number {
-  const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
-  if (!virtual || sweep || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
-  return Math.max(1, Math.floor(Math.min(jobs / jobsPerPart, duration / shortestPartMs)));
-}
 
 /** Whether workers compete for a few keys, as fast as they can. */
 export const hasHotKeys = ({ rate, keys }: Pick<LockOptionValues, "rate" | "keys">): boolean =>
@@ -499,19 +479,6 @@ const rules: readonly Rule[] = [
       ? `--duration ${formatDurationMs(duration)} over ${rounds} rounds leaves less than ${formatDurationMs(shortestRoundMs)} ` +
         `for a round. The shortest --duration for them is ${formatDurationMs(shortestRoundMs * rounds)}.`
       : undefined,
-  (values, given) => {
-    const { rate, duration, lock } = values;
-    if (rate === "max" || countLongRunParts(values, given("rounds")) > 1) return undefined;
-    const jobsPerMs = (rate.perMinute / 60_000) * (lock.length + controls);
-    const longestMs = getHeapStatistics().heap_size_limit / bytesPerJobRun / jobsPerMs;
-    if (duration <= longestMs) return undefined;
-    const asked = formatDurationMs(duration);
-    return (
-      `--duration ${asked} produces more jobs than fit in Node's heap. Use at most ${Math.floor(longestMs / 60_000)} min, ` +
-      `or keep ${asked} and use --rate ${Math.max(1, Math.floor((rate.perMinute * longestMs) / duration))}. ` +
-      "With --virtual and without --rounds, a run can have any length."
-    );
-  },
   ({ rate, faults }) =>
     rate === "max" && faults.length > 0 && faults.join() !== "none"
       ? "--rate max measures only performance, without faults: remove --faults, or use a fixed rate."

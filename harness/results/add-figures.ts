@@ -1,6 +1,5 @@
 import { mergeLatencies } from "../statistics/histogram.ts";
 import { rateOverRounds } from "../statistics/intervals.ts";
-import { mean } from "../statistics/quantiles.ts";
 import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
 import type {
   ArmFigures,
@@ -16,10 +15,15 @@ import type {
 /**
  * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are omitted,
  * because a round stores only their percentiles.
+ * @param weights how much each entry counts in a mean, if the entries stand for different lengths of load
  */
-export function mergeRoundMetrics(rounds: readonly ArmFigures[]): ArmFigures {
+export function mergeRoundMetrics(rounds: readonly ArmFigures[], weights: readonly number[] = []): ArmFigures {
+  const meanOf: Mean = (values) => {
+    const known = values.flatMap((value, at) => (typeof value === "number" ? { value, weight: weights[at] ?? 1 } : []));
+    const total = sum(known, ({ weight }) => weight);
+    return total === 0 ? null : sum(known, ({ value, weight }) => value * weight) / total;
+  };
   const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
-  const cycles = rounds.flatMap(({ cyclesPerSecond }) => cyclesPerSecond ?? []);
   const [backlogs, grants, usages] = [
     ifAllDefined(valuesOf("backlog")),
     ifAllDefined(valuesOf("grant")),
@@ -31,7 +35,7 @@ export function mergeRoundMetrics(rounds: readonly ArmFigures[]): ArmFigures {
   const [hotKeys, machines] = [ifAllDefined(valuesOf("hotKeys")), ifAllDefined(valuesOf("machine"))];
   return {
     jobs: addJobs(valuesOf("jobs")),
-    throughputPerMin: mean(valuesOf("throughputPerMin")) ?? 0,
+    throughputPerMin: meanOf(valuesOf("throughputPerMin")) ?? 0,
     backlog: backlogs && sumFields(backlogs, "grewBy", "arrived"),
     grant: grants && mergeLatencies(grants),
     redisUsage: usages && addUsages(usages),
@@ -51,13 +55,16 @@ export function mergeRoundMetrics(rounds: readonly ArmFigures[]): ArmFigures {
       lateP99Ms: null,
     },
     ...sumFields(rounds, "refusedDeliveries", "crashes"),
-    cyclesPerSecond: mean(cycles),
+    cyclesPerSecond: meanOf(valuesOf("cyclesPerSecond")),
     ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
     leases: addLeases(rounds.flatMap(({ leases }) => leases ?? [])),
-    hotKeys: hotKeys && addHotKeys(hotKeys),
-    machine: machines && addMachineUsages(machines),
+    hotKeys: hotKeys && addHotKeys(hotKeys, meanOf),
+    machine: machines && addMachineUsages(machines, meanOf),
   };
 }
+
+/** The mean of one figure over the rounds that have it. */
+type Mean = (values: readonly (number | null | undefined)[]) => number | null;
 
 /** Returns the per-round values only if none is missing, because a sum over some of the rounds would be misleading. */
 function ifAllDefined<Value>(values: readonly (Value | undefined)[]): Value[] | undefined {
@@ -74,12 +81,12 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
  * Merges the per-round metrics of workers that compete for a few keys. Fairness is averaged over the rounds, because each round has
  * new workers.
  */
-function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
+function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures {
   return {
-    meanHoldMs: mean(rounds.flatMap(({ meanHoldMs }) => meanHoldMs ?? [])),
+    meanHoldMs: mean(rounds.map(({ meanHoldMs }) => meanHoldMs)),
     shareOfCeiling: mean(rounds.map(({ shareOfCeiling }) => shareOfCeiling)) ?? 0,
     handOver: mergeLatencies(rounds.map(({ handOver }) => handOver)),
-    fairness: mean(rounds.flatMap(({ fairness }) => fairness ?? [])),
+    fairness: mean(rounds.map(({ fairness }) => fairness)),
     longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
     ...sumFields(rounds, "retries"),
   };
@@ -93,9 +100,9 @@ function addLeases(rounds: readonly LeaseFigures[]): LeaseFigures | undefined {
   };
 }
 
-function addMachineUsages(rounds: readonly MachineUsage[]): MachineUsage {
+function addMachineUsages(rounds: readonly MachineUsage[], mean: Mean): MachineUsage {
   return {
-    busyShare: mean(rounds.flatMap(({ busyShare }) => busyShare ?? [])) ?? undefined,
+    busyShare: mean(rounds.map(({ busyShare }) => busyShare)) ?? undefined,
     workerBusyShare: mean(rounds.map(({ workerBusyShare }) => workerBusyShare)) ?? 0,
     ...sumFields(rounds, "workerCpuMs"),
   };

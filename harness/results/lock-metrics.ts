@@ -1,6 +1,7 @@
 // Every metric of a lock run at a fixed rate. The terminal, the page, Markdown, the exports and `harness compare` all read this table.
 
 import type { Proportion } from "../statistics/intervals.ts";
+import { sum } from "../statistics/sums.ts";
 import { hasGrowingBacklog } from "./add-figures.ts";
 import { capitalizeFirstWord } from "./causes.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
@@ -128,8 +129,9 @@ export const isMetricMeasured = (metric: LockMetric, from: LockMeasurements): bo
 
 const always = (): boolean => true;
 
+/** The length of each lock's load. The timeline has it for a long run, whose last part may have been cut short. */
 export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
-  (plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
+  (sum(parts?.timeline ?? [], ({ loadMs }) => loadMs) || plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
 
 /**
  * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits those that are
@@ -137,7 +139,7 @@ export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
  */
 function sustainedPerMin({ result, arm }: LockMeasurements): number {
   const { backlog, jobs } = arm;
-  if (!backlog || result.status === "interrupted") return arm.throughputPerMin;
+  if (!backlog || (result.status === "interrupted" && !result.parts)) return arm.throughputPerMin;
   // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the middle half of
   // each round.
   const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;

@@ -538,7 +538,8 @@ const lockCostsSchema = z.object({
 
 const benchmarkCrashSchema = z.object({
   arm: z.string(),
-  benchmark: z.enum(["latency", "throughput"]),
+  /** The benchmark, or the time between two rounds of a long run. */
+  benchmark: z.enum(["latency", "throughput", "between rounds"]),
   error: z.string(),
 });
 
@@ -555,6 +556,31 @@ const duplicateExampleSchema = z.object({
   faults: z.array(z.object({ name: z.string(), target: z.string(), fromMs: z.number(), toMs: z.number() })),
 });
 
+/** The memory in use between two rounds of a long real run. A value is absent if it could not be read. */
+const memoryUseSchema = z.object({
+  /** The largest worker's JavaScript heap, after a garbage collection. */
+  workerHeapBytes: z.number().optional(),
+  workerRssBytes: z.number().optional(),
+  /** The `used_memory` of the lock's servers together. */
+  redisBytes: z.number().optional(),
+});
+
+/** The figures of one part of a long run, or of several consecutive parts. */
+const longRunPointSchema = z.object({
+  loadMs: z.number(),
+  /** The resident memory of the process that runs and judges the rounds. Absent in virtual time. */
+  holdfastRssBytes: z.number().optional(),
+  arms: z.array(
+    z.object({
+      name: z.string(),
+      ...jobCountsSchema.pick({ executed: true, duplicated: true, lost: true }).shape,
+      /** The acquire latency outside pauses. */
+      acquire: latencySchema.omit({ hdr: true }),
+      memory: memoryUseSchema.optional(),
+    }),
+  ),
+});
+
 export const lockResultSchema = z.object({
   ...commonResultFields,
   kind: z.literal("lock"),
@@ -566,10 +592,12 @@ export const lockResultSchema = z.object({
   /** Every test of every lock, with the reason if it was skipped. */
   tests: z.array(lockTestSchema).readonly().optional(),
   /**
-   * The parts into which a long simulation is split. Metrics and findings cover all finished parts, but the plan,
+   * The parts into which a long run is split. Metrics and findings cover all finished parts, but the plan,
    * history, rounds and faults are those of part number `shown`.
    */
-  parts: z.object({ planned: z.int(), done: z.int(), shown: z.int() }).optional(),
+  parts: z
+    .object({ planned: z.int(), done: z.int(), shown: z.int(), timeline: z.array(longRunPointSchema).default([]) })
+    .optional(),
   /** The measurements of a `--sweep`. The result's findings and verdict then cover all sweep steps. */
   sweep: sweepSchema.optional(),
   plan: z.object({
@@ -660,4 +688,6 @@ export type TrialResult = z.infer<typeof trialSchema>;
 export type LockSearchSummary = z.infer<typeof exploredLockSchema>;
 export type StatisticalPower = z.infer<typeof powerSchema>;
 export type DuplicateRateBounds = z.infer<typeof boundsSchema>;
+export type MemoryUse = z.infer<typeof memoryUseSchema>;
+export type LongRunPoint = z.infer<typeof longRunPointSchema>;
 export type LockResult = z.infer<typeof lockResultSchema>;

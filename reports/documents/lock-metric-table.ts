@@ -197,7 +197,7 @@ export const TAIL_PERCENTILE_LABELS = { p99Ms: "p99", p90Ms: "p90", maxMs: "max"
 type Tail = keyof typeof TAIL_PERCENTILE_LABELS;
 
 /** The highest percentile for which every distribution has enough samples, or else the maximum. */
-export function chooseTailPercentile(latencies: readonly Latency[]): Tail {
+export function chooseTailPercentile(latencies: readonly Pick<Latency, "count">[]): Tail {
   const fewest = Math.min(...latencies.map(({ count }) => count));
   if (hasEnoughSamples(fewest, 0.99)) return "p99Ms";
   return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";

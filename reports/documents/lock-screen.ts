@@ -13,6 +13,7 @@ import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
 import { isClosedLoop } from "./closed-loop.ts";
 import { headlineTable } from "./lock-metric-table.ts";
+import { describeMemoryUse } from "./long-run.ts";
 
 const MAX_NAMED_LOCKS = 3;
 
@@ -31,13 +32,14 @@ export function describeLockRunSetup(result: LockResult): string {
   return `${facts.join(", ")} (ran for ${formatDuration(Math.ceil(durationMs / 1_000) * 1_000)})`;
 }
 
-export function describeRounds({ plan, parts, trials = [], seed, durationMs }: LockResult): string {
+export function describeRounds(result: LockResult): string {
+  const { plan, parts, trials = [], seed, durationMs } = result;
   const { hotKeys, profile } = plan;
   const rounds = `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}`;
   const andTrials = trials.length > 0 ? ` and ${plural(trials.length, "trial")}` : "";
   const keys = hotKeys ? ` on ${plural(hotKeys.count, "key")}, held for ${formatDuration(hotKeys.holdMs)}` : "";
   const faults = PROFILE_WORDS.get(profile) ?? escapeAndTruncate(profile ?? "", 60);
-  return `${rounds}${andTrials}${keys}, ${faults} faults, seed ${seed}, ${formatRunDuration(durationMs)}.${describeParts(parts)}`;
+  return `${rounds}${andTrials}${keys}, ${faults} faults, seed ${seed}, ${formatRunDuration(durationMs)}.${describeParts(result)}`;
 }
 
 const PROFILE_WORDS = new Map<string | null, string>([
@@ -47,9 +49,11 @@ const PROFILE_WORDS = new Map<string | null, string>([
   ["crashes", "crashes and the default"],
 ]);
 
-function describeParts(parts: LockResult["parts"]): string {
+function describeParts({ parts, simulated }: LockResult): string {
   if (!parts) return "";
   const { planned, done, shown } = parts;
+  if (!simulated)
+    return `${done < planned ? ` ${formatNumber(planned)} rounds were planned.` : ""} The stored history is that of round ${formatNumber(shown)}.`;
   const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
   return ` The run ${ran}. Only part ${shown} is stored, so the per-round details cover only that part.`;
 }
@@ -61,6 +65,7 @@ export function summariseForTerminal(result: LockResult): TerminalSummary {
   const conditions = [
     ...describeQueueSettings(result),
     ...explainBacklog(result),
+    ...describeMemoryUse(result),
     ...explainMissingPeakThroughput(result),
   ];
   if (result.status === "passed")

@@ -26,6 +26,7 @@ import { drawPauseAndStallHistograms, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
 import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lock-screen.ts";
 import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
+import { describeMemoryUse, longRunSections } from "./long-run.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function buildLockReport(result: LockResult): ReportDocument {
@@ -40,7 +41,12 @@ export function buildLockReport(result: LockResult): ReportDocument {
       : {
           charts: headlineCharts(result, timedArms(result)),
           figures: headlineTable(result),
-          figureNotes: [...adviseOnJobHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
+          figureNotes: [
+            ...adviseOnJobHandler(result),
+            ...describeQueueSettings(result),
+            ...explainBacklog(result),
+            ...describeMemoryUse(result),
+          ],
           // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
@@ -59,6 +65,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
     evidence: [],
     sections: [
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
+      ...longRunSections(result),
       {
         id: "table",
         title: "Figures",

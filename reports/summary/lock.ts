@@ -1,4 +1,5 @@
 import { findingTag } from "../../harness/results/causes.ts";
+import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
 import type {
   ArmResult,
   DuplicateRateBounds,
@@ -29,7 +30,7 @@ export function lockRunHeadline(result: LockResult): string {
   const control = mainBaseline(result);
   const locks = locksWithoutBaselines(result);
   const names = joinWithAnd(locks.map(({ name }) => escapeAndTruncate(name, 60)));
-  if (result.status === "interrupted") return interruptedHeadline;
+  if (result.status === "interrupted") return result.parts ? describeVerdictSoFar(result) : interruptedHeadline;
   if (result.status === "failed") return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
   if (result.status === "unknown") {
     const { power, doubts = [], properties = [], latency = [], fullLoad = [] } = result;
@@ -63,6 +64,16 @@ export function lockRunHeadline(result: LockResult): string {
   const hasUntested = result.leftOut?.some(isMissingSituation);
   if (hasUntested) return `${outcome}. ${plural(checks, "check")} passed.`;
   return `${outcome}. All ${checks > 1 ? `${checks} ` : ""}checks passed.`;
+}
+
+/** The verdict of a long run that is still running, or was stopped. */
+function describeVerdictSoFar(result: LockResult): string {
+  const load = `${formatDuration(Math.round(loadDurationMinutes(result) * 60) * 1_000)} of load`;
+  const [violated, untested] = (["violated", "not tested"] as const).map((state) =>
+    listPropertyNamesInState(state, result.properties),
+  );
+  if (violated) return `Violated so far, in ${load}: ${violated}.`;
+  return `No check has failed so far, in ${load}.${untested && ` Not tested: ${untested}.`}`;
 }
 
 /** With `--preset incident` several workers get the same job, and the headline says how often it ran. */

@@ -92,7 +92,11 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   const simulating = Promise.resolve(search?.ended).then(async () => {
     played.costs = await countAllCosts(request.countedLocks ?? [], owner);
   });
-  const shown = showLockProgress(plan, io.progress, { hasBenchmarks: benchmarks.length > 0, isConcurrent });
+  const shown = showLockProgress(plan, io.progress, {
+    folder: folder.path,
+    hasBenchmarks: benchmarks.length > 0,
+    isConcurrent,
+  });
 
   async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
     const planned = request.repeatsTrials

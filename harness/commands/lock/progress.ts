@@ -1,15 +1,17 @@
-import { plural } from "../../../reports/format.ts";
 import { lockOrBaselineTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
+import { isPerformanceOnly } from "../../lock/result/status.ts";
+import { JournalFollower } from "../../lock/run/live-figures.ts";
 import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
 import type { LockRunProgress } from "../../lock/run/run.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { ProgressDisplay, ProgressState } from "../terminal.ts";
+import { describeLiveFigures } from "./live-figures.ts";
 
-const EVERY_MS = 500;
+export const PROGRESS_EVERY_MS = 500;
 /** The typical time that a round needs beyond its load, to connect its workers and to drain its queue. */
-const BEYOND_LOAD_MS = 4_000;
+export const BEYOND_LOAD_MS = 4_000;
 /** The typical time to start the servers and the first workers, and to merge the journals. */
 const START_MS = 5_000;
 
@@ -19,11 +21,11 @@ export interface LockProgressLine {
   end(): void;
 }
 
-/** Shows the progress line of a lock run. Rounds run concurrently, so the line shows how many have finished. */
+/** Shows the progress line of a lock run. Rounds and trials run concurrently, so it shows the share that has ended. */
 export function showLockProgress(
   plan: LockPlan,
   progress: ProgressDisplay,
-  { hasBenchmarks = false, isConcurrent = false } = {},
+  { folder, hasBenchmarks, isConcurrent }: { folder: string; hasBenchmarks: boolean; isConcurrent: boolean },
 ): LockProgressLine {
   const startedMs = performance.now();
   const plannedRounds = orderArmRounds(plan, isConcurrent);
@@ -34,12 +36,19 @@ export function showLockProgress(
   const rounds = { done: 0, total: plannedRounds.length };
   let benchmark: string | undefined;
   let hasBegun = false;
+  // Rounds without faults are timed, so nothing reads their journals while they run.
+  const follower = isPerformanceOnly(plan) ? undefined : new JournalFollower(plan);
+  follower?.follow(folder, plan);
 
-  function describeStep(): Pick<ProgressState, "phase" | "done"> {
+  function describeStep(): Pick<ProgressState, "phase" | "done" | "figures"> {
     if (benchmark !== undefined) return { phase: benchmark };
     if (!hasBegun) return { phase: "starting servers and workers" };
     if (rounds.done === rounds.total) return { phase: "finishing the checks" };
-    return { phase: "running workers", done: `${rounds.done} of ${plural(rounds.total, "round")} done` };
+    return {
+      phase: "running workers",
+      done: `${Math.floor((100 * rounds.done) / rounds.total)}% done`,
+      figures: follower && describeLiveFigures(plan, follower.read()),
+    };
   }
 
   function draw(): void {
@@ -49,7 +58,7 @@ export function showLockProgress(
     progress.update({ ...describeStep(), elapsedMs, totalMs });
   }
 
-  const timer = setInterval(draw, EVERY_MS);
+  const timer = setInterval(draw, PROGRESS_EVERY_MS);
   draw();
   return {
     at({ phase, total }) {

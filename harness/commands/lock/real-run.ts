@@ -14,7 +14,13 @@ import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./
 import { startBackgroundLockSearch } from "./start-search.ts";
 import { skipUnsupportedTest } from "./tests.ts";
 
-export async function runLockOnRealServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+/** @param onBegin called once Redis has been found, and the run folder exists */
+export async function runLockOnRealServers(
+  request: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+  onBegin?: () => void,
+): Promise<LockResult> {
   const redis = await run.findRedis(request);
   const environment = await prepareServerEnvironment(request.plan, redis, {
     supervisor: await run.supervisor(),
@@ -27,7 +33,8 @@ export async function runLockOnRealServers(request: LockRequest, run: Run<"lock"
     ...buildLockRunMetadata(request, storedPlan),
     interrupted,
   });
-  run.begin((reason) => makeUnfinishedLockResult(request, metaNow(reason)));
+  run.begin((reason) => makeUnfinishedLockResult(request, metaNow(reason)), { updatesPage: Boolean(request.parts) });
+  onBegin?.();
 
   const search = await startBackgroundLockSearch(request, run, io);
   const { error, hadServers, benchmarks, costs, repeats } = await runRoundsAndBenchmarks(request, {

@@ -16,13 +16,19 @@ import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { readCallOption } from "../../lock/call/call.ts";
+import {
+  countLongRunParts,
+  countRoundsOfPart,
+  fitsInRound,
+  type LongRunPlan,
+  refuseOversizedParts,
+} from "../../lock/long-run/split.ts";
 import { planFailureTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
   chooseHotKeyDefaults,
   choosePauseDefaults,
   chooseSweepDefaults,
-  countLongRunParts,
   hasHotKeys,
   type LockOptionValues,
   lockOptions,
@@ -37,7 +43,6 @@ import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-
 import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { chooseTtlSweepDefaults, listCandidateTtlsMs } from "../../lock/sweep/ttl.ts";
-import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
@@ -75,7 +80,7 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   virtual: boolean;
   /** True: the run is in virtual time only because no Redis was found. */
   lacksRedis?: true | undefined;
-  /** The plans of the shorter runs into which a long simulation is split to bound its memory. Undefined for other runs. */
+  /** The plans of the shorter runs into which a long run is split to bound its memory. Undefined for other runs. */
   parts?: LongRunPlan | undefined;
   /** Every test of every lock, with the reason if it is skipped. */
   tests: readonly LockTest[];
@@ -214,24 +219,30 @@ async function planRun(
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "tests"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
-  const count = countLongRunParts(values, isSetByUser(origins.rounds));
-  const roundMs = Math.floor(values.duration / count / values.rounds);
   const shape = shapeOf(values);
-  const faultContextFor = ({ workers, jitter, pause, clockOffset }: LockOptionValues): PlanContext => ({
+  const faultContextFor = ({ workers, jitter, pause, clockOffset }: LockOptionValues, parts: number): PlanContext => ({
     faults: faultRegistry,
     topology: shape.topology,
     counts: { nodes: shape.nodes, workers, sentinels: shape.sentinels },
-    roundMs,
-    rounds: values.rounds,
+    roundMs: Math.floor(values.duration / parts / countRoundsOfPart(values, parts)),
+    rounds: countRoundsOfPart(values, parts),
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
     hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
     sizes: { jitter, pause, clockOffset },
   });
-  const readFaultsFor = (step: LockOptionValues, catchUpMs: number): Promise<FaultPlan> =>
-    readFaultOptions(faultTexts(step), folderOf("faults"), { ...faultContextFor(step), catchUpMs }, context.cwd);
+  const readFaultsFor = (step: LockOptionValues, faultContext: PlanContext): Promise<FaultPlan> =>
+    readFaultOptions(faultTexts(step), folderOf("faults"), faultContext, context.cwd);
   // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is reported quickly.
-  await readFaultsFor(values, 0);
-  readJobTime(values.jobTime, folderOf("jobTime"));
+  const hasChosenRounds = isSetByUser(origins.rounds);
+  const jobTime = readJobTime(values.jobTime, folderOf("jobTime"));
+  let count = countLongRunParts(values, { hasChosenRounds, longestJobMs: longestJobMs(jobTime) });
+  const fits = async (faultContext: PlanContext) =>
+    fitsInRound(await readFaultsFor(values, faultContext), faultContext);
+  // Faults that need longer rounds get fewer parts.
+  while (count > 1 && !(await fits(faultContextFor(values, count)).catch(() => false))) count = Math.floor(count * 0.8);
+  await readFaultsFor(values, faultContextFor(values, count));
+  for (const value of values.sweep?.values ?? [undefined])
+    refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
   const lockInQueue = locks.some(({ found }) => queueRequiredByLock(found) !== undefined);
   if (lockInQueue && values.sweep?.of === "ttl")
@@ -243,7 +254,7 @@ async function planRun(
   const checks = await resolveCustomCheckFiles(values.check, folderOf("check"));
   /** The experiment for the options of the whole run, or for those of one step of a sweep. */
   const experimentFor = async (step: LockOptionValues): Promise<LockExperiment> => ({
-    values: step,
+    values: { ...step, rounds: countRoundsOfPart(step, count) },
     seed,
     ack,
     usesDoneMarker,
@@ -259,8 +270,12 @@ async function planRun(
     lockInQueue,
     checks,
     control: noLockBaselineModule(),
-    faults: await readFaultsFor(step, usesDoneMarker ? BULLMQ_CATCH_UP_MS : 0),
-    faultContext: faultContextFor(step),
+    faults: await readFaultsFor(step, {
+      ...faultContextFor(step, count),
+      catchUpMs: usesDoneMarker ? BULLMQ_CATCH_UP_MS : 0,
+    }),
+    faultContext: faultContextFor(step, count),
+    hasOneBaseline: count > 1 && !values.virtual,
   });
   const experiment = await experimentFor(values);
   const rounds = makeLockPlan(experiment);
@@ -277,7 +292,8 @@ async function planRun(
     scenarios: trialScenarios,
     locks: tried,
     seed,
-    rounds: values.rounds,
+    // Each part of a long real run is one round, which has the part's number.
+    rounds: count > 1 && !values.virtual ? count : values.rounds,
     maxConcurrency: values.concurrency,
   };
   const trials = planFailureTrials(toPlan, await matrixWorkloads());
@@ -331,7 +347,12 @@ async function planSweep(
 }
 
 const planPart = (experiment: LockExperiment, part: number): LockPlan =>
-  makeLockPlan({ ...experiment, seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff) });
+  makeLockPlan({
+    ...experiment,
+    seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff),
+    // Real servers keep the lock's keys from part to part, so each part's jobs need new names.
+    firstRound: experiment.values.virtual ? 1 : part,
+  });
 
 /**
  * Loads the locks, the job and the queue, and refuses them if they do not fit together.

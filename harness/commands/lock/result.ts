@@ -2,7 +2,7 @@
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { readStoredHistory, truncatedLineWarnings } from "../../history/read.ts";
+import { readStoredHistory, type StoredHistory, truncatedLineWarnings } from "../../history/read.ts";
 import {
   assembleLockResult,
   type LockRunMeta,
@@ -40,7 +40,15 @@ export async function judgeHistory(
   meta: LockRunMeta,
   phases: SearchAndBenchmarkResults = {},
 ): Promise<LockResult> {
-  const history = await readStoredHistory(folder.path);
+  return await judgeStoredHistory(plan, await readStoredHistory(folder.path), meta, phases);
+}
+
+export async function judgeStoredHistory(
+  plan: LockPlan,
+  history: StoredHistory,
+  meta: LockRunMeta,
+  phases: SearchAndBenchmarkResults,
+): Promise<LockResult> {
   const warnings = [...(meta.warnings ?? []), ...truncatedLineWarnings(history)];
   return resultOfRun(
     { plan, armRounds: history.armRounds },

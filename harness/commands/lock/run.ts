@@ -1,6 +1,6 @@
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { type RecordedRun, recordRun } from "../run.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { runLockOnRealServers } from "./real-run.ts";
 import type { LockRequest } from "./request.ts";
 import { recordSweepRun } from "./sweep-run.ts";
@@ -8,11 +8,17 @@ import { runLockInVirtualTime } from "./virtual-run.ts";
 
 /** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
-  const { virtual, sweep, uncontestedLocks = [], amend = (result) => result } = request;
-  const record = virtual ? runLockInVirtualTime : runLockOnRealServers;
+  const { sweep, uncontestedLocks = [], amend = (result) => result } = request;
   return await recordRun({ kind: "lock", request, io }, async (run) => {
     const result = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
     if (result.status !== "passed" || uncontestedLocks.length === 0) return result;
     return await (await import("./search.ts")).markLocksThatDoNotExclude(result, uncontestedLocks, run, io);
   });
+}
+
+async function record(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const { virtual, parts } = request;
+  if (virtual) return await runLockInVirtualTime(request, run, io);
+  if (!parts) return await runLockOnRealServers(request, run, io);
+  return await (await import("./long-real-run.ts")).runLongLockOnRealServers(parts, request, run, io);
 }

@@ -17,7 +17,7 @@ interface RunFacts {
   /** The plan of the rounds. */
   plan: LockPlan;
   locks: readonly MatrixLock[];
-  /** True if a long simulation is split into parts. */
+  /** True if a long run is split into parts. */
   isSplit: boolean;
 }
 
@@ -77,7 +77,7 @@ const SKIP_RULES: readonly SkipRule[] = [
     skips: ["plain-handler"],
     reason: ({ locks }) => locks.some(({ queue }) => queue !== undefined) && "a queue's built-in lock",
   },
-  { skips: ["plain-handler"], reason: ({ isSplit }) => isSplit && "a long simulation" },
+  { skips: ["plain-handler"], reason: ({ isSplit }) => isSplit && "a long run" },
   {
     skips: BENCHMARKS,
     reason: ({ locks }) => locks.some(({ module }) => hasFixedLockKey(module.options)) && "a lock with a fixed key",

@@ -5,8 +5,9 @@ import type { HistoryHeader } from "../../contracts/history.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockRunMeta } from "../../lock/judge-run.ts";
+import type { LongRunPlan } from "../../lock/long-run/split.ts";
+import { LongRunTotals } from "../../lock/long-run/totals.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
-import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
@@ -67,31 +68,25 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
 async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
   const { plan } = request;
-  let resultSoFar = (interrupted: string | undefined) => makeUnfinishedLockResult(request, metaNow(interrupted));
-  run.begin((reason) => resultSoFar(reason));
+  run.begin((reason) => makeUnfinishedLockResult(request, metaNow(reason)));
   const startedMs = performance.now();
-  const { appendLongRunResult, simulateRestOfLongRun, mergeLongRunResults } = await import(
-    "../../lock/virtual/long-run.ts"
-  );
-  const results: LockResult[] = [];
+  const { simulateRestOfLongRun } = await import("../../lock/virtual/long-run.ts");
+  const totals = new LongRunTotals(plan, parts.count);
+  const resultSoFar = (interrupted: string | undefined) => ({ ...totals.result(interrupted), ...run.envelope() });
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAcceptedFindings(part, request.accepted ?? []).status === "failed";
   // A long simulation's later parts run concurrently with the first, but their results are merged only after the first has finished.
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
-    results.push(first);
-    resultSoFar = (interrupted) => ({
-      ...mergeLongRunResults(results, { plan, planned: parts.count, interrupted }),
-      explored: first.explored,
-      ...run.envelope(),
-    });
+    totals.add(first, { isShown: true });
+    run.continueWith(resultSoFar);
     return hasNewFinding(first);
   });
   hasFailedFirst.catch((error: unknown) => over.abort(error));
   const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
   await simulateRestOfLongRun(parts, metaNow(), owner, async ({ result, lines }) => {
     if (await hasFailedFirst) return true;
-    appendLongRunResult(results, result);
-    const done = results.length;
+    totals.add(result, { isShown: lines !== undefined });
+    const { done } = totals;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
       // Store the history and plan of the simulation part that failed, so that `harness check` and `harness replay` show the
@@ -100,7 +95,7 @@ async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation):
       run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
       Object.assign(result.plan, buildLockRunMetadata({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
     }
-    // Merging the partial results is slow, so save only after 2, 4, 8, ... parts.
+    // A part takes little more time than a save, so save only after 2, 4, 8, ... parts.
     if (Number.isInteger(Math.log2(done))) run.save();
     return hasNewFinding(result);
   }).finally(() => hasFailedFirst);

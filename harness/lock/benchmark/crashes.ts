@@ -26,7 +26,9 @@ export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
       check: "hygiene",
       class: "unplanned exit",
       count: 1,
-      message: toSentence(`A worker crashed in the ${benchmark} benchmark: ${error}`),
+      message: toSentence(
+        `A worker crashed ${benchmark === "between rounds" ? benchmark : `in the ${benchmark} benchmark`}: ${error}`,
+      ),
       evidence: [],
     }),
   );

@@ -27,7 +27,7 @@ import { LONG_USE_LIMIT_MS } from "./long-use.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
 
-export type BenchmarkName = BenchmarkCrash["benchmark"];
+export type BenchmarkName = Exclude<BenchmarkCrash["benchmark"], "between rounds">;
 
 export interface BenchmarkResults {
   latency: LatencyBenchmark[];

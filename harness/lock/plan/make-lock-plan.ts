@@ -32,6 +32,10 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDon
   control: ModuleRef;
   /** The names of the locks and baselines to run. Default: all. */
   onlyArms?: readonly string[] | undefined;
+  /** True to omit the baseline without the "already done?" check. */
+  hasOneBaseline?: boolean | undefined;
+  /** The number of the first round, which is part of each job's name. Default: 1. */
+  firstRound?: number | undefined;
   faults: FaultPlan;
   faultContext: PlanContext;
 }
@@ -61,7 +65,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     ({ name }) => experiment.onlyArms?.includes(name) ?? true,
   );
   const rounds = latinSquareRunOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
-    const round = index + 1;
+    const round = index + (experiment.firstRound ?? 1);
     const load = { round, roundMs, arrivals, keys, time: job.time, hasFixedCount: true };
     return {
       round,
@@ -166,7 +170,8 @@ type LockChoice = ModuleRef & {
  * Lists the configurations to compare: the no-lock baselines with and without the "already done?" check, and then each lock. `--ack
  * after` has no such check, and so only one baseline.
  */
-function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
+function planArms(experiment: LockExperiment, withControl: boolean): PlannedArm[] {
+  const { ack, usesDoneMarker = false, locks, control, hasOneBaseline } = experiment;
   const look = ack === "inside" || usesDoneMarker;
   const literal: PlannedArm = {
     name: NO_DONE_CHECK_BASELINE,
@@ -180,7 +185,7 @@ function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperimen
     lock: { ...control, name: MAIN_BASELINE, options: {} },
     look,
   };
-  const controls = !withControl ? [] : look ? [literal, none] : [none];
+  const controls = !withControl ? [] : look && !hasOneBaseline ? [literal, none] : [none];
   refuseNamesakes(locks.filter(isBridged).map(lockDisplayName));
   return [...controls, ...locks.map((lock) => lockArm(lock, look))];
 }

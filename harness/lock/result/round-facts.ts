@@ -12,7 +12,7 @@ import {
   makesServerUnreachable,
   overlapsInterval,
 } from "../../history/fault-windows.ts";
-import type { JobExecution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
+import { indexRoundEvents, type JobExecution, type RecordedCall, type RoundIndex } from "../../history/round-index.ts";
 import type { Backlog, HotKeyFigures, JobCounts, LeaseFigures } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { EnqueueTiming } from "../../statistics/starts.ts";
@@ -80,7 +80,7 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
   const executions = [...index.executions.values()];
   const duplicates = findDuplicateJobs(index);
   const effects = effectsByJob(index);
-  const load = loadOf(index, plan);
+  const load = measureLoad(armRound, plan);
   const during = { startNs: load.startNs, endNs: load.startNs + load.lengthNs };
   const isDuringLoad = (atNs: number) => atNs >= during.startNs && atNs <= during.endNs;
   const acks = firstAcks(executions);
@@ -164,7 +164,8 @@ function isContended({ arm }: ArmRound, { arms, load }: LockPlan): boolean {
 }
 
 /** When the load began, and how long it lasted. An interrupted round has a shorter load. */
-function loadOf(index: RoundIndex, plan: LockPlan): { startNs: number; lengthNs: number } {
+export function measureLoad(armRound: ArmRound, plan: LockPlan): { startNs: number; lengthNs: number } {
+  const index = indexRoundEvents(armRound);
   const startNs = loadStartNs(index);
   const end = index.milestones.get("load-end");
   const cutShort = Math.min(plan.roundMs * 1e6, Math.max(0, endOfRoundNs(index) - startNs));

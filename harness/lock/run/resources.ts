@@ -20,27 +20,21 @@ export interface RunResources {
   close(): Promise<void>;
 }
 
-interface ResourceOptions extends Omit<RunServersOptions, "keyPrefix"> {
-  hosts: RemoteHosts | undefined;
+export interface ServerSetOptions extends Omit<RunServersOptions, "keyPrefix"> {
   signal: AbortSignal;
+}
+
+interface ResourceOptions extends ServerSetOptions {
+  hosts: RemoteHosts | undefined;
   /** True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes. */
   isSweep: boolean;
 }
 
 export async function startServersAndWorkerPool(options: ResourceOptions): Promise<RunResources> {
-  const { plan, hosts, isSweep, runId, signal } = options;
+  const { plan, hosts, isSweep, runId } = options;
   const sharesResources = plan.load.kind === "open" && hosts === undefined && !isSweep;
-  const opening = Array.from({ length: sharesResources ? countServerSets(options) : 1 }, (_, index) => {
-    const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
-    mkdirSync(temporaryFolder);
-    const needsQueueServer = index === 0 && options.needsQueueServer === true;
-    return startRunServers({ ...options, temporaryFolder, needsQueueServer, keyPrefix: keyPrefixOf(runId) });
-  });
-  const opened = await unlessAborted(signal, Promise.all(opening)).catch((error: unknown) => {
-    // Closes all servers, including those that are still starting.
-    for (const one of opening) void one.then((late) => late.close()).catch(() => {});
-    throw error;
-  });
+  const count = sharesResources ? countServerSets(options) : 1;
+  const opened = await startServerSets(options, Array(count).fill(runId));
   const pool = createWorkerPool(undefined, canReuseWorkerProcess);
   return {
     servers: opened[0] as RunServers,
@@ -56,6 +50,21 @@ export async function startServersAndWorkerPool(options: ResourceOptions): Promi
       await Promise.all(opened.splice(0).map((one) => one.close()));
     },
   };
+}
+
+/** Starts one set of servers for each id, which prefixes the keys on that set. */
+export async function startServerSets(options: ServerSetOptions, runIds: readonly string[]): Promise<RunServers[]> {
+  const opening = runIds.map((runId, index) => {
+    const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
+    mkdirSync(temporaryFolder);
+    const needsQueueServer = index === 0 && options.needsQueueServer === true;
+    return startRunServers({ ...options, temporaryFolder, needsQueueServer, keyPrefix: keyPrefixOf(runId) });
+  });
+  return await unlessAborted(options.signal, Promise.all(opening)).catch((error: unknown) => {
+    // Closes all servers, including those that are still starting.
+    for (const one of opening) void one.then((late) => late.close()).catch(() => {});
+    throw error;
+  });
 }
 
 /**

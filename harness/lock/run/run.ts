@@ -72,7 +72,7 @@ export async function runRounds(options: RunRoundsOptions): Promise<void> {
   const plannedRounds = orderArmRounds(plan, options.isConcurrent);
   if (plannedRounds.length === 0) throw new Error("the plan has no rounds");
   options.hosts?.begin(options.servers, options.startedAtMonotonicNs);
-  const { signal, breakOff } = earlyEnd(options);
+  const { signal, breakOff } = earlyEnd(options, [options.servers, ...(options.spareServers ?? [])]);
   const scheduler = new RoundScheduler({ ...options, signal, breakOff });
   try {
     scheduler.add(plannedRounds);
@@ -90,7 +90,7 @@ export async function runRounds(options: RunRoundsOptions): Promise<void> {
   if (!options.signal.aborted) signal.throwIfAborted();
 }
 
-interface EarlyEnd {
+export interface EarlyEnd {
   /** Aborts when the caller cancels the run, or when `breakOff` ends it after an error. */
   signal: AbortSignal;
   /** Ends the run early, for this reason. */
@@ -98,15 +98,16 @@ interface EarlyEnd {
 }
 
 /** Creates the signal that aborts a run on the caller's request, on an error, or when a required process dies. */
-function earlyEnd(options: RunRoundsOptions): EarlyEnd {
-  const { signal: ofCaller, supervisor, hosts, servers, spareServers = [] } = options;
+export function earlyEnd(
+  { signal: ofCaller, supervisor, hosts }: Pick<RunRoundsOptions, "signal" | "supervisor" | "hosts">,
+  sets: readonly RunServers[],
+): EarlyEnd {
   const breaking = new AbortController();
   const signal = AbortSignal.any([ofCaller, breaking.signal]);
   // Every fault of several rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
   setMaxListeners(0, signal);
   const breakOff = (error: unknown) => breaking.abort(error);
   void supervisor.lost.then(breakOff);
-  const sets = [servers, ...spareServers];
   for (const loss of [hosts?.lost, ...sets.map(({ broken }) => broken)]) loss?.catch(breakOff);
   return { signal, breakOff };
 }

@@ -58,7 +58,7 @@ export function createWorkerPool(
         reused: waiting?.child,
         recycle(child) {
           idle.push({ assignment, child });
-          void child.exited.then(() => leave(child));
+          child.onExit = () => leave(child);
           shrinkTo(MAX_IDLE);
         },
       });

@@ -91,6 +91,10 @@ export interface ConnectedProcess extends ProcessHandle {
   readonly channel: RpcChannel<LockWorker, OrchestratorFunctions>;
   /** Called when the lock gives an answer that its contract does not allow. */
   onBreach: (breach: WorkerModuleError) => void;
+  /** Called when the process ends. Unlike a handler of `exited`, it can be replaced, so that earlier rounds are freed. */
+  onExit: (exit: WorkerExit) => void;
+  /** The process's memory after a garbage collection. */
+  readMemory(): Promise<NodeJS.MemoryUsage>;
 }
 
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
@@ -114,9 +118,9 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
   connected.onBreach = onBreach;
   const { pid, channel } = connected;
   const { path } = assignment.arm.lock;
-  const { promise: givenBack, resolve: giveBack } = Promise.withResolvers<WorkerExit>();
+  const { promise: exited, resolve: end } = Promise.withResolvers<WorkerExit>();
+  connected.onExit = end;
   let isRecycled = false;
-  const exited = Promise.race([connected.exited, givenBack]);
 
   // If a worker exits before it is ready, either the module that it loads or an external signal is the cause.
   const asRefusal = (doing: string, late: (error: NoAnswer) => string) => (error: unknown) => {
@@ -181,7 +185,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       if (recycle && stays) {
         isRecycled = true;
         connected.onTrigger = () => {};
-        giveBack({ code: 0, signal: undefined, stderr: "" });
+        end({ code: 0, signal: undefined, stderr: "" });
         recycle(connected);
         return;
       }
@@ -252,10 +256,14 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
       void host.exited.then((exit) => listener(parseJournalWriteError(exit) ?? new WorkerEnded(exit))),
   };
   const reportBreach = (reason: string) => connected.onBreach(new WorkerModuleError(reason));
+  const channel: ConnectedProcess["channel"] = new RpcChannel(port, { reportBreach });
   const connected: ConnectedProcess = Object.assign(host, {
-    channel: new RpcChannel(port, { reportBreach }),
+    channel,
     onBreach: () => {},
+    onExit: () => {},
+    readMemory: () => awaitWorkerReply(channel.call("readMemory")),
   });
+  void host.exited.then((exit) => connected.onExit(exit));
   return connected;
 }
 

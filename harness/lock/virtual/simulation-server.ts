@@ -1,10 +1,9 @@
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
+import { collectGarbage } from "../../core/garbage.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -137,11 +136,6 @@ export class LockSimulationRpcHandler {
     if (missing > 0) loaded.push(...(await loadModulesPerSimulatedProcess({ ...paths, workers: missing }, hosts)));
     return startProcess;
   }
-}
-
-function collectGarbage(): void {
-  setFlagsFromString("--expose-gc");
-  runInNewContext("gc()");
 }
 
 const lineOf = (entry: HistoryEvent | HistoryHeader): string => `${JSON.stringify(entry)}\n`;

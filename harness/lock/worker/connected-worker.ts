@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
-import type { CreateLock, LockContext, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
+import type { CreateLock, Lock, LockContext, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
 import type { QueueConsumer, QueueContext, QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
@@ -166,18 +166,22 @@ export async function connectWorker(
       stopSampling();
       reference?.close();
       for (const consumer of consumers) await consumer.close();
-      const closed = callAsPromise(() => lock.close()).catch((error: unknown) => {
-        journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });
-      });
-      if ((await awaitWithIdleTimeout(CLOSE_LIMIT_MS, closed)) === TIMED_OUT) {
-        journal.record({ op: "sample", phase: "info", detail: { closingForMs: CLOSE_LIMIT_MS } });
-      }
+      const keepsLock = assignment.longRun?.keepsLock;
+      if (!keepsLock) await closeLock(lock, journal);
       for (const { witness } of handlers) witness.close();
-      const leftOpen = lock.staysOpen ? [] : await leftovers(LEFTOVERS_LIMIT_MS);
+      const leftOpen = lock.staysOpen || keepsLock ? [] : await leftovers(LEFTOVERS_LIMIT_MS);
       if (leftOpen.length > 0) journal.record({ op: "sample", phase: "info", detail: { leftOpen } });
       for (const handler of handlers) handler.journal.close();
     },
   };
+}
+
+async function closeLock(lock: Lock, journal: Journal): Promise<void> {
+  const closed = callAsPromise(() => lock.close()).catch((error: unknown) => {
+    journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });
+  });
+  if ((await awaitWithIdleTimeout(CLOSE_LIMIT_MS, closed)) === TIMED_OUT)
+    journal.record({ op: "sample", phase: "info", detail: { closingForMs: CLOSE_LIMIT_MS } });
 }
 
 export function lockContextOf({ plan, arm, lockNodes, keyPrefix }: WorkerAssignment, clock: WallClock): LockContext {

@@ -16,6 +16,7 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
+import { collectGarbage } from "../../core/garbage.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
 import { type ConnectDestination, type ConnectOverride, interceptConnect } from "../../core/intercept-connect.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
@@ -91,6 +92,8 @@ export class LockWorker {
   private loaded: { assignment: WorkerAssignment; workloads: WorkloadModules | undefined } | undefined;
   /** True if the lock opened its own Redis client, which would outlive this plan and so prevents reusing the process. */
   private hasOwnClient = false;
+  /** In a long run: the modules of the previous round, whose `createLock` returns the same lock if that is kept. */
+  private kept: WorkloadModules | undefined;
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
   private reference: BenchmarkCaller | undefined;
@@ -107,10 +110,10 @@ export class LockWorker {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
     for (const { host, port } of [...assignment.lockNodes, assignment.queueNode, assignment.witnessNode])
       allowRunServer(normalizeHostPort(host, port));
-    stopRedirectingConnections();
+    if (!this.kept) stopRedirectingConnections();
     const { lock } = assignment.arm;
-    const workloads = isBuiltInWorkload(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
-    this.loaded = { assignment, workloads };
+    const loadsNow = !this.kept && (isBuiltInWorkload(lock) || isBridged(lock));
+    this.loaded = { assignment, workloads: loadsNow ? await loadWorkloads(assignment) : this.kept };
   }
 
   /** Loads the user's lock, with all its Redis connections redirected to the run's server. */
@@ -151,7 +154,7 @@ export class LockWorker {
     recordStderrInJournal(journal);
     if (assignment.mark) identifyConnectionsToProxy(assignment.mark);
     // Enable batching before loading the user's lock, which may connect while it loads.
-    if (measuresCycles(assignment.plan)) batchSocketWrites();
+    if (measuresCycles(assignment.plan) && !this.kept) batchSocketWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
     const { plainHandler: second } = assignment;
     const plainHandler = second && { assignment: second, journal: journalOf(second) };
@@ -178,6 +181,7 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
+    if (assignment.longRun) this.kept = assignment.longRun.keepsLock ? withLock(workloads, lock) : workloads;
     const ready = { op: "worker", phase: "info", outcome: "ready", detail: describeLockForChecks(lock) } as const;
     journal.record(ready);
     plainHandler?.journal.record(ready);
@@ -251,6 +255,11 @@ export class LockWorker {
     blockEventLoop(durationMs);
   }
 
+  readMemory(): NodeJS.MemoryUsage {
+    collectGarbage();
+    return process.memoryUsage();
+  }
+
   /** Does nothing: the answer shows that the process runs. */
   ping(): void {}
 
@@ -261,13 +270,14 @@ export class LockWorker {
 
   /**
    * Closes the worker and exits. With `mayStay`, a process that leaked nothing stays alive for reuse, and only then does the call
-   * return.
+   * return. A long run's worker always stays, so that what it leaks adds up.
    */
   async finish(mayStay: boolean): Promise<void> {
     await this.cpuLoad.set(0);
     await this.begun?.catch(() => {});
     await this.close();
-    if (!mayStay || this.hasOwnClient || !(await this.isClean())) process.exit(0);
+    const stays = mayStay && (this.kept !== undefined || (!this.hasOwnClient && (await this.isClean())));
+    if (!stays) process.exit(0);
     this.stopReporting();
     this.clock.change({ offsetMs: 0, speed: 1 });
     this.loaded = undefined;
@@ -280,6 +290,11 @@ export class LockWorker {
     return this.connected;
   }
 }
+
+const withLock = (workloads: WorkloadModules, lock: Lock): WorkloadModules => ({
+  ...workloads,
+  createLock: () => lock,
+});
 
 function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
   if (assignment.mark) identifyConnectionsToProxy(assignment.mark);

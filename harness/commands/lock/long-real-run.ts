@@ -1,0 +1,206 @@
+// Runs a long `harness lock` on real servers. Its first part is an ordinary run, with the trials, the search and the
+// benchmarks. Each later part is one round, which is judged and stored when it ends.
+import { renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { formatDuration, formatRunFolderPath, plural } from "../../../reports/format.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { withStorageErrors } from "../../core/storage-error.ts";
+import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
+import { readStoredHistory } from "../../history/read.ts";
+import { LongRunRig, runsArmsConcurrently } from "../../lock/long-run/rig.ts";
+import type { LongRunPlan } from "../../lock/long-run/split.ts";
+import { LongRunTotals } from "../../lock/long-run/totals.ts";
+import { measureLoad } from "../../lock/result/round-facts.ts";
+import { JournalFollower } from "../../lock/run/live-figures.ts";
+import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import { applyAcceptedFindings } from "../../results/known.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { describeLiveFigures } from "./live-figures.ts";
+import { BEYOND_LOAD_MS, PROGRESS_EVERY_MS } from "./progress.ts";
+import { runLockOnRealServers } from "./real-run.ts";
+import type { LockRequest } from "./request.ts";
+import { buildLockRunMetadata, judgeStoredHistory } from "./result.ts";
+
+/** The most failed parts whose histories are kept. The first is in the run folder, and the others in subfolders. */
+const MAX_KEPT_FAILURES = 5;
+/** The subfolder in which the running part writes its journals. */
+const RUNNING_PART_FOLDER = "running";
+
+export async function runLongLockOnRealServers(
+  parts: LongRunPlan,
+  request: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+): Promise<LockResult> {
+  return await new LongRealRun(parts, request, run, io).record();
+}
+
+class LongRealRun {
+  private readonly parts: LongRunPlan;
+  private readonly request: LockRequest;
+  private readonly run: Run<"lock">;
+  private readonly io: CommandIo;
+  private readonly totals: LongRunTotals;
+  private readonly follower: JournalFollower;
+  private readonly startedMs = performance.now();
+  /** The expected time at which the run ends, since its start. */
+  private totalMs: number;
+  private failures = 0;
+
+  constructor(parts: LongRunPlan, request: LockRequest, run: Run<"lock">, io: CommandIo) {
+    const { plan } = request;
+    this.parts = parts;
+    this.request = request;
+    this.run = run;
+    this.io = io;
+    this.totals = new LongRunTotals(plan, parts.count);
+    this.follower = new JournalFollower(plan);
+    const roundsPerPart = runsArmsConcurrently(plan, request) ? 1 : plan.arms.length;
+    this.totalMs = parts.count * roundsPerPart * (plan.roundMs + BEYOND_LOAD_MS);
+  }
+
+  async record(): Promise<LockResult> {
+    const { parts, request, run, io } = this;
+    const first = await runLockOnRealServers(request, run, this.ioOfFirstPart(), () => this.announce());
+    if (run.interruption() !== undefined) return first;
+    this.totals.add(first, { isShown: true });
+    if (this.hasNewFinding(first)) this.noteFailure(first);
+    run.continueWith((reason) => this.result(reason));
+    run.save();
+    if (parts.count > 1 && !io.signal.aborted) await this.recordLaterParts();
+    return this.result(run.interruption());
+  }
+
+  private result(interrupted: string | undefined): LockResult {
+    return { ...this.totals.result(interrupted), ...this.run.envelope() };
+  }
+
+  private announce(): void {
+    const { parts, request, run, io } = this;
+    const rounds = `${plural(parts.count, "round")} of ${formatDuration(request.plan.roundMs)}`;
+    const expected = formatDuration(Math.ceil(this.totalMs / 60_000 + 1) * 60_000);
+    const folder = formatRunFolderPath({ folder: run.folder.path, cwd: io.cwd });
+    io.progress.announce(
+      `This run has ${rounds}, and takes about ${expected}. You can stop it at any time. Its result and report are updated after each round, in ${folder}`,
+    );
+  }
+
+  private ioOfFirstPart(): CommandIo {
+    const { io, parts } = this;
+    const update: CommandIo["progress"]["update"] = (state) =>
+      io.progress.update({
+        ...state,
+        phase: `round 1 of ${parts.count}, ${state.phase}`,
+        done: undefined,
+        totalMs: this.totalMs + (state.totalMs ?? 0),
+      });
+    return { ...io, progress: { ...io.progress, update } };
+  }
+
+  private async recordLaterParts(): Promise<void> {
+    const { parts, request, run, io } = this;
+    const [redis, supervisor] = [await run.findRedis(request), await run.supervisor()];
+    const plan = parts.planOf(2);
+    const startedAtMonotonicNs = String(process.hrtime.bigint());
+    const rig = await LongRunRig.start({
+      ...request,
+      plan,
+      redis,
+      supervisor,
+      environment: await prepareServerEnvironment(plan, redis, { supervisor }),
+      temporaryFolder: await run.temporaryFolder(),
+      runId: run.folder.id,
+      signal: io.signal,
+      startedAtMonotonicNs,
+    });
+    const timer = setInterval(() => this.showProgress(), PROGRESS_EVERY_MS);
+    const secondStartedMs = performance.now();
+    try {
+      for (let part = 2; part <= parts.count && !rig.signal.aborted; part += 1) {
+        await this.recordPart(parts.planOf(part), rig, startedAtMonotonicNs);
+        const meanPartMs = (performance.now() - secondStartedMs) / (part - 1);
+        this.totalMs = secondStartedMs - this.startedMs + meanPartMs * (parts.count - 1);
+      }
+      if (rig.signal.aborted && !io.signal.aborted) run.breakOff(rig.signal.reason);
+    } finally {
+      clearInterval(timer);
+      await rig.close();
+    }
+  }
+
+  private async recordPart(plan: LockPlan, rig: LongRunRig, startedAtMonotonicNs: string): Promise<void> {
+    const { request, run, totals } = this;
+    const folder = makeRunSubfolder(run.folder, RUNNING_PART_FOLDER);
+    const { arms } = totals.result(undefined);
+    this.follower.follow(folder.path, plan, new Map(arms.map(({ name, jobs }) => [name, jobs.duplicated])));
+    try {
+      await rig.play(plan, folder.path);
+      const isCutShort = rig.signal.aborted;
+      const memory = isCutShort ? undefined : await rig.readMemory();
+      const header = { runId: run.folder.id, startedAt: run.startedAt.toISOString(), startedAtMonotonicNs };
+      await storeHistory(folder.path, header);
+      const history = await readStoredHistory(folder.path);
+      const loadMs = Math.max(0, ...history.armRounds.map((armRound) => measureLoad(armRound, plan).lengthNs / 1e6));
+      if (isCutShort && !history.armRounds.some(({ events }) => events.some(({ op }) => op === "arrive"))) return;
+      const meta = {
+        ...run.envelope(),
+        ...buildLockRunMetadata({ ...request, plan }, folder.writePlan(plan)),
+        interrupted: isCutShort ? "The round was cut short." : undefined,
+      };
+      const result = await judgeStoredHistory(plan, history, meta, { benchmarkCrashes: rig.takeCrashes() });
+      const isFailure = this.hasNewFinding(result);
+      // A round that was cut short replaces no complete one, unless it has the first failure.
+      const isShown = this.failures === 0 && (isFailure || !isCutShort);
+      if (isShown) result.plan = { ...result.plan, ...this.moveToRunFolder(plan, folder) };
+      totals.add(result, {
+        isShown,
+        loadMs: isCutShort ? loadMs : undefined,
+        holdfastRssBytes: isCutShort ? undefined : process.memoryUsage.rss(),
+        memory,
+      });
+      if (isFailure) this.noteFailure(result, isShown ? undefined : folder);
+      run.save();
+    } finally {
+      rmSync(folder.path, { recursive: true, force: true });
+    }
+  }
+
+  private moveToRunFolder(plan: LockPlan, from: RunFolder): ReturnType<RunFolder["writePlan"]> {
+    const history = join(this.run.folder.path, HISTORY_FILE);
+    withStorageErrors(history, () => renameSync(join(from.path, HISTORY_FILE), history));
+    return this.run.folder.writePlan(plan);
+  }
+
+  /** Announces the first few failed parts. One that is not shown keeps its folder, as a run of its own. */
+  private noteFailure(result: LockResult, own?: RunFolder): void {
+    const { run, io, totals } = this;
+    this.failures += 1;
+    if (this.failures > MAX_KEPT_FAILURES) return;
+    const kept = own ? join(run.folder.path, `round-${totals.done}`) : run.folder.path;
+    own?.writeResult(result);
+    if (own) withStorageErrors(kept, () => renameSync(own.path, kept));
+    const folder = formatRunFolderPath({ folder: kept, cwd: io.cwd });
+    io.progress.announce(`Round ${totals.done} failed. ${result.statusReason} Its history is in ${folder}`);
+  }
+
+  private hasNewFinding(part: LockResult): boolean {
+    const { properties = [] } = applyAcceptedFindings(part, this.request.accepted ?? []);
+    return properties.some((row) => row.state === "violated" && !row.isKnown);
+  }
+
+  private showProgress(): void {
+    const { request, parts, totals } = this;
+    // Reading a journal of `--rate max` would take processor time from what it measures.
+    const isTimed = request.plan.load.kind === "max";
+    this.io.progress.update({
+      phase: "running workers",
+      done: `round ${Math.min(totals.done + 1, parts.count)} of ${parts.count}`,
+      elapsedMs: performance.now() - this.startedMs,
+      totalMs: this.totalMs,
+      figures: isTimed ? undefined : describeLiveFigures(request.plan, this.follower.read()),
+    });
+  }
+}

@@ -1,0 +1,168 @@
+// The servers and workers on which the rounds of a long real run follow each other.
+import { join } from "node:path";
+import { Redis } from "ioredis";
+import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { lastErrorLine } from "../../core/errors.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import { JOURNALS_FOLDER } from "../../history/journal.ts";
+import { readInfoField } from "../../redis/admin-client.ts";
+import type { BenchmarkCrash, MemoryUse } from "../../results/lock-schema.ts";
+import { sum } from "../../statistics/sums.ts";
+import { externalKillError } from "../messages.ts";
+import { listArmRounds, type PlannedArmRound, startWorkersForRound } from "../run/planned-rounds.ts";
+import { runRealRound } from "../run/real-round.ts";
+import { type ServerSetOptions, startServerSets } from "../run/resources.ts";
+import { type EarlyEnd, earlyEnd } from "../run/run.ts";
+import type { RunServers } from "../run/run-servers.ts";
+import { StandingWorkers } from "./standing-workers.ts";
+
+interface RigOptions extends ServerSetOptions {
+  /** CLOCK_MONOTONIC at the start, ns, decimal. */
+  startedAtMonotonicNs: string;
+}
+
+/** A set of servers, with the id that prefixes its keys. */
+interface Lane {
+  servers: RunServers;
+  runId: string;
+}
+
+/**
+ * Whether each lock and the baseline get their own servers, and so run concurrently. On the user's servers, only the
+ * baseline can run beside a lock, and only if its faults cannot reach that lock.
+ */
+export function runsArmsConcurrently(
+  { arms, rounds, load }: LockPlan,
+  { externalServers, toxiproxyUrl }: Pick<RigOptions, "externalServers" | "toxiproxyUrl">,
+): boolean {
+  if (load.kind === "max" || toxiproxyUrl !== undefined) return false;
+  if (externalServers.length === 0) return true;
+  const hitsServer = rounds.some(({ faults }) => faults.some(({ name }) => faultNamed(name)?.needsOwnServer));
+  return !hitsServer && arms.filter(({ role }) => role === "lock").length === 1;
+}
+
+export class LongRunRig {
+  private readonly options: RigOptions;
+  private readonly lanes: readonly Lane[];
+  private readonly workers: StandingWorkers;
+  private readonly end: EarlyEnd;
+  private crashes: BenchmarkCrash[] = [];
+
+  static async start(options: RigOptions): Promise<LongRunRig> {
+    const { plan, runId } = options;
+    const count = runsArmsConcurrently(plan, options) ? plan.arms.length : 1;
+    // Lanes that share the user's server each remove their own keys, so each needs its own prefix.
+    const runIds = Array.from({ length: count }, (_, index) => (index === count - 1 ? runId : `${runId}b${index}`));
+    const sets = await startServerSets(options, runIds);
+    const lanes = sets.map((servers, index) => ({ servers: withGentleReset(servers, plan), runId: runIds[index]! }));
+    return new LongRunRig(options, lanes);
+  }
+
+  private constructor(options: RigOptions, lanes: readonly Lane[]) {
+    this.options = options;
+    this.lanes = lanes;
+    this.end = earlyEnd(
+      options,
+      lanes.map(({ servers }) => servers),
+    );
+    this.workers = new StandingWorkers(!hasReplicas(options.plan), ({ arm, worker }, exit) => {
+      const fromOutside = externalKillError(worker, exit);
+      if (fromOutside) return this.end.breakOff(fromOutside);
+      const error = lastErrorLine(exit.stderr) || `it ended with ${exit.signal ?? `code ${exit.code}`}`;
+      this.crashes.push({ arm: arm.name, benchmark: "between rounds", error });
+    });
+  }
+
+  /** Aborted when the user stops the run, or with the error that ended it. */
+  get signal(): AbortSignal {
+    return this.end.signal;
+  }
+
+  /** Runs one part, whose journals go into `folder`. Never rejects: an error aborts `signal`. */
+  async play(plan: LockPlan, folder: string): Promise<void> {
+    withStorageErrors(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
+    const byLane = Map.groupBy(listArmRounds(plan), ({ armIndex }) => this.laneOf(armIndex));
+    await Promise.all(
+      [...byLane].map(async ([lane, armRounds]) => {
+        for (const armRound of armRounds)
+          if (!this.signal.aborted) await this.playRound(armRound, lane, folder).catch(this.end.breakOff);
+      }),
+    );
+  }
+
+  /** The crashes between rounds since the last call. */
+  takeCrashes(): BenchmarkCrash[] {
+    return this.crashes.splice(0);
+  }
+
+  /** Reads the memory that each lock's workers and servers use between two rounds. */
+  async readMemory(): Promise<Map<string, MemoryUse>> {
+    const entries = this.options.plan.arms.map(async ({ name }, index): Promise<[string, MemoryUse]> => {
+      const [ofWorkers, redisBytes] = await Promise.all([
+        this.workers.readMemory(name),
+        readRedisMemory(this.laneOf(index).servers),
+      ]);
+      return [name, { ...ofWorkers, redisBytes }];
+    });
+    return new Map(await Promise.all(entries));
+  }
+
+  async close(): Promise<void> {
+    this.workers.close();
+    await Promise.all(this.lanes.map(({ servers }) => servers.close()));
+  }
+
+  private laneOf(armIndex: number): Lane {
+    return this.lanes[armIndex] ?? this.lanes[0]!;
+  }
+
+  private async playRound(armRound: PlannedArmRound, lane: Lane, folder: string): Promise<void> {
+    const setup = { ...this.options, ...lane, folder, startProcess: this.workers.start };
+    const workers = startWorkersForRound(armRound, setup);
+    workers.broken.catch(this.end.breakOff);
+    await runRealRound(armRound, { ...setup, ...this.end, workers, onPhase() {} });
+  }
+}
+
+/** Servers with replicas get their first roles back after each round, which a connected client would take for a fault. */
+const hasReplicas = ({ topology }: LockPlan): boolean => ["replicated", "sentinel", "cluster"].includes(topology);
+
+/** The database of a queue that shares the lock's server, so that it can be emptied without touching the lock's keys. */
+const QUEUE_DB = 1;
+
+/**
+ * Makes the run's own servers keep their scripts between rounds, because a lock that stays connected has loaded them.
+ * They also keep the lock's keys, so that leaked keys add up, unless the next round would use the same names.
+ */
+function withGentleReset(servers: RunServers, plan: LockPlan): RunServers {
+  if (plan.topology === "external" || hasReplicas(plan)) return servers;
+  const { ofWorkers, direct } = servers.queueNodes(plan);
+  const queueNodes = { ofWorkers: { ...ofWorkers, db: QUEUE_DB }, direct: { ...direct, db: QUEUE_DB } };
+  const hasNewNames = plan.load.kind === "open" && plan.load.keys === "per-job";
+  return {
+    ...servers,
+    queueNodes: () => queueNodes,
+    async empty() {
+      await flushDatabase(queueNodes.direct);
+      if (!hasNewNames) await Promise.all(servers.topology.nodes.map(({ admin }) => admin.flushall()));
+    },
+  };
+}
+
+async function flushDatabase(node: LockNode): Promise<void> {
+  const client = new Redis(ioredisOptions(node));
+  client.on("error", () => {});
+  await client.flushdb().finally(() => client.disconnect());
+}
+
+const INFO_LIMIT_MS = 2_000;
+
+/** The memory that the lock's servers use. Undefined if one is down, or refuses INFO. */
+async function readRedisMemory({ topology }: RunServers): Promise<number | undefined> {
+  const infos = Promise.all(topology.nodes.map(({ admin }) => admin.info("memory"))).catch(() => undefined);
+  const texts = await awaitWithTimeout(INFO_LIMIT_MS, infos, () => undefined);
+  return (texts && sum(texts, (text) => Number(readInfoField(text, "used_memory")))) || undefined;
+}

@@ -1,0 +1,83 @@
+// Splits a long run into parts. A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs.
+// So each part is an ordinary run with its own seed, which is judged when it ends, and of which only figures are kept.
+import { getHeapStatistics } from "node:v8";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { formatDurationMs, formatRate } from "../../core/config/units.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import type { FaultPlan, PlanContext } from "../../faults/plan-language/fault-plan.ts";
+import type { LockOptionValues } from "../options.ts";
+
+export interface LongRunPlan {
+  count: number;
+  /** Plans the second or a later part. The first part uses the run's main plan. */
+  planOf(part: number): LockPlan;
+}
+
+/** A run with more jobs than this is split. */
+const MAX_JOBS_IN_ONE_PART = 36_000;
+/** A real run of this length is split at any rate, so that it has a verdict and a report before it ends. */
+const LONG_REAL_RUN_MS = 120_000;
+/** The faults and the benchmarks need several seconds, even at a high rate. */
+const SHORTEST_PART_MS = 15_000;
+const JOBS_PER_SIMULATED_PART = 3_000;
+/** A real part takes a few more seconds to drain its queue. Longer parts waste less time, but a kill loses more. */
+const REAL_PART = { ms: 30_000, maxJobs: 5_000, minJobTimes: 5 } as const;
+/** `--rate max` records three events for each of up to 100,000 calls per second. */
+const SATURATED_PART_MS = 5_000;
+
+/**
+ * How many parts a run has, if its faults fit into them. The rounds that a user chose, a sweep's steps and runs with
+ * remote workers are not split.
+ */
+export function countLongRunParts(
+  { virtual, rate, duration, sweep, remoteWorkers }: LockOptionValues,
+  { hasChosenRounds, longestJobMs }: { hasChosenRounds: boolean; longestJobMs: number },
+): number {
+  if (sweep || hasChosenRounds || remoteWorkers > 0) return 1;
+  const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
+  const isLong = jobs > MAX_JOBS_IN_ONE_PART || (!virtual && duration >= LONG_REAL_RUN_MS);
+  if (!isLong) return 1;
+  if (rate === "max") return Math.floor(duration / SATURATED_PART_MS);
+  const wanted = virtual
+    ? jobs / JOBS_PER_SIMULATED_PART
+    : Math.min(
+        Math.max(duration / REAL_PART.ms, jobs / REAL_PART.maxJobs),
+        duration / (REAL_PART.minJobTimes * longestJobMs),
+      );
+  return Math.max(1, Math.floor(Math.min(wanted, duration / SHORTEST_PART_MS)));
+}
+
+/** A real part is one round, so that it is judged soon. */
+export const countRoundsOfPart = ({ virtual, rounds }: LockOptionValues, parts: number): number =>
+  parts > 1 && !virtual ? 1 : rounds;
+
+/** Whether every fault ends within a round, and none would come sooner in the next round than its `every=` says. */
+export function fitsInRound({ specs }: FaultPlan, { roundMs }: PlanContext): boolean {
+  return specs.every((spec) => {
+    if (!("fault" in spec)) return true;
+    const { timing, forMs = 1 } = spec;
+    if (timing.kind === "on") return timing.afterMs + forMs <= roundMs;
+    return Math.max(timing.atMs + forMs, timing.everyMs ?? 0) <= roundMs;
+  });
+}
+
+/** The memory that the checks need for one execution of a job. 72,000 executions took just over 500 MB. */
+const BYTES_PER_EXECUTION = 8_000;
+/** Each job runs twice without a lock, besides once with each lock. */
+const BASELINES = 2;
+
+/** @throws UsageError if the jobs of one part are too many to be judged in Node's heap */
+export function refuseOversizedParts(values: LockOptionValues, parts: number, hasChosenRounds: boolean): void {
+  const { rate, duration, lock } = values;
+  if (rate === "max") return;
+  const maxJobs = getHeapStatistics().heap_size_limit / BYTES_PER_EXECUTION / (lock.length + BASELINES);
+  const maxPerMinute = (partMs: number): number => Math.floor((maxJobs * 60_000) / partMs);
+  if (rate.perMinute <= maxPerMinute(duration / parts)) return;
+  const canSplit = hasChosenRounds && !values.sweep && rate.perMinute <= maxPerMinute(2 * SHORTEST_PART_MS);
+  throw invalidOptionsError(
+    `--rate ${formatRate(rate)} for ${formatDurationMs(Math.floor(duration / parts))} gives more jobs than Node's heap can judge at once. ` +
+      (canSplit
+        ? "Remove --rounds. The run is then judged in short rounds, and can have any length."
+        : `Use --rate ${Math.max(1, maxPerMinute(duration / parts))} or less, or --rate max to measure only performance.`),
+  );
+}
