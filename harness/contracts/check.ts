@@ -104,6 +104,8 @@ export interface FindingClass extends FindingText {
   despiteLostWrites?: true;
   /** True: a busy machine can cause this finding. So it does not count on a busy machine. */
   timed?: true;
+  /** True: the finding counts only under the user's own faults. Searches and failure cases provoke the harm itself. */
+  onlyInRounds?: true;
   /** True: a call of the lock never returned. */
   hang?: true;
   /**

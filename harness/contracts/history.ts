@@ -72,6 +72,8 @@ export interface FaultDetail {
   doneAtNs?: number | undefined;
   /** At the `heal` of a fault that selects commands: the first 1,000 commands that it affected, each with a source such as `client:2`. */
   hits?: readonly { source: string; atNs: number }[] | undefined;
+  /** For a failover of real servers: the keys that the primary had when it ended, and its replica did not. */
+  loss?: { atNs: number; keys: readonly string[] } | undefined;
   /** True: the nodes are those of a Redis Cluster. */
   inCluster?: boolean;
   /** What the fault does to the servers, workers and clocks that a lock relies on. */

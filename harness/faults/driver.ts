@@ -103,7 +103,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     fault: PlannedFault,
     action: "inject" | "heal",
     atNs: number,
-    { error, doneAtNs, hits }: { error?: unknown } & Pick<FaultDetail, "doneAtNs" | "hits"> = {},
+    { error, doneAtNs, hits, loss }: { error?: unknown } & Pick<FaultDetail, "doneAtNs" | "hits" | "loss"> = {},
   ) => {
     if (error !== undefined) options.onError?.(error);
     const detail: FaultDetail = {
@@ -116,6 +116,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       plannedAtMs: fault.trigger.kind === "at" ? fault.trigger.atMs : null,
       doneAtNs,
       hits,
+      loss,
       ...(system.topology.cluster && { inCluster: true }),
     };
     journal?.record({
@@ -143,7 +144,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       const { injectedAtNs } = injection;
       const tookEffectNs = definition.lasts ? returnedNs : calledNs;
       const atNs = injectedAtNs === undefined ? tookEffectNs : Number(injectedAtNs - startNs);
-      record(fault, "inject", atNs, definition.lasts ? {} : { doneAtNs: returnedNs });
+      const loss = injection.loss && { ...injection.loss, atNs: Number(injection.loss.atNs - startNs) };
+      record(fault, "inject", atNs, definition.lasts ? { loss } : { doneAtNs: returnedNs });
     } catch (error) {
       record(fault, "inject", now(), { error });
     }

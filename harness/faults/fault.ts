@@ -80,6 +80,8 @@ export interface SystemUnderTest {
   topology: RunningTopology;
   workers: readonly FaultWorker[];
   network: FaultNetwork | undefined;
+  /** Lists a server's keys, or gives undefined if it does not answer. Absent where nobody asks what a fault lost. */
+  listKeys?(server: Pick<RedisNodeHandle, "admin">): Promise<string[] | undefined>;
 }
 
 /** An injected fault. The property checks rely on when it began and ended, so report these times if their defaults would be wrong. */
@@ -96,6 +98,8 @@ export interface Injection {
   heal?(): Promise<unknown>;
   /** The commands that a network fault affected. Filled in by `heal`, if the fault matches specific commands. */
   hits?: FaultEnd["hits"];
+  /** The keys that a failover lost, and when the primary still had them, in monotonic ns. */
+  loss?: { atNs: bigint; keys: readonly string[] } | undefined;
 }
 
 /** A fault of a server or a worker. */

@@ -25,6 +25,7 @@ import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { isSweptUnderFaults } from "../results/lock-schema.ts";
 import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
+import { assertionParser } from "./assertions/assertion.ts";
 import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
 import { MAX_CONCURRENCY, MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
 
@@ -176,6 +177,14 @@ export const lockOptions = {
     type: stringParser("FILE"),
     examples: ["./my-check.ts"],
     summary: "A module with checks of your own. Each is reported as an additional property",
+  }),
+  assert: listOption({
+    group: lock,
+    type: assertionParser,
+    split: false,
+    examples: ["'acquire.p99<5ms'", "'acquire.roundTrips<=1'"],
+    summary:
+      "Fail unless a figure stays within this limit. With --sweep rate, find the highest rate that keeps every limit",
   }),
   skipTests: listOption({
     group: lock,

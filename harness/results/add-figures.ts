@@ -3,6 +3,7 @@ import { rateOverRounds } from "../statistics/intervals.ts";
 import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
 import type {
   ArmFigures,
+  FailoverFigures,
   HotKeyFigures,
   JobCounts,
   LeaseFigures,
@@ -60,6 +61,7 @@ export function mergeRoundMetrics(rounds: readonly ArmFigures[], weights: readon
     leases: addLeases(rounds.flatMap(({ leases }) => leases ?? [])),
     hotKeys: hotKeys && addHotKeys(hotKeys, meanOf),
     machine: machines && addMachineUsages(machines, meanOf),
+    failover: addFailovers(rounds.flatMap(({ failover }) => failover ?? [])),
   };
 }
 
@@ -89,6 +91,14 @@ function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures
     fairness: mean(rounds.map(({ fairness }) => fairness)),
     longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
     ...sumFields(rounds, "retries"),
+  };
+}
+
+function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures | undefined {
+  if (rounds.length === 0) return undefined;
+  return {
+    downtime: mergeLatencies(rounds.map(({ downtime }) => downtime)),
+    ...sumFields(rounds, "heldLocks", "lostLocks"),
   };
 }
 

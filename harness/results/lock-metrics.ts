@@ -239,6 +239,25 @@ export function estimateCostGrowth(costs: readonly number[]): number | undefined
 }
 
 export const lockMetrics = {
+  downtime: {
+    kind: "latency",
+    name: "downtime",
+    label: "Time without locks",
+    phase: "rounds",
+    read: ({ lock }) => lock?.failover?.downtime,
+    showsMaximum: true,
+    isOptional: true,
+    isOnScreen: always,
+  },
+  lostLocks: {
+    kind: "count",
+    name: "lostLocks",
+    label: "Held locks that were lost",
+    phase: "rounds",
+    read: ({ lock }) => lock?.failover && { seen: lock.failover.lostLocks, n: lock.failover.heldLocks },
+    isOptional: true,
+    isOnScreen: always,
+  },
   duplicates: {
     kind: "count",
     name: "duplicates",

@@ -145,6 +145,31 @@ export const referenceLatencySchema = z.object({
   besideRelease: latencySchema,
 });
 
+/** What failovers cost a lock. On Redlock, a failover is the loss of some of its servers. */
+const failoverFiguresSchema = z.object({
+  /** For each failover: the longest time in which a job could not get its lock. */
+  downtime: latencySchema,
+  /** The locks that workers held when the server ended, and how many of them were gone afterwards. */
+  heldLocks: z.int(),
+  lostLocks: z.int(),
+});
+
+/** One limit of `--assert`, judged for one lock. */
+const assertionResultSchema = z.object({
+  arm: z.string(),
+  /** The limit as written, such as `acquire.p99<5ms`. It is also the name of its property. */
+  text: z.string(),
+  figure: z.string(),
+  operator: z.enum(["<", "<=", ">", ">="]),
+  limit: z.number(),
+  /** The unit of `limit` and `value`. A share goes from 0 to 1. */
+  unit: z.enum(["ms", "share", "jobs/min", "jobs/s", ""]),
+  /** null if the figure was not measured. */
+  value: z.number().nullable(),
+  state: z.enum(["held", "violated", "not tested"]),
+  message: z.string(),
+});
+
 const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. */
@@ -183,6 +208,8 @@ const armFiguresSchema = z.object({
   /** Metrics for workers that compete for a few keys. Present only with `--rate max --keys N`. */
   hotKeys: hotKeyFiguresSchema.optional(),
   machine: machineUsageSchema.optional(),
+  /** Absent for a no-lock baseline, and without a failover. */
+  failover: failoverFiguresSchema.optional(),
 });
 
 /** One interval of a round's time series. The series continues after the load ends, until the queue is empty. */
@@ -256,13 +283,15 @@ const sweepPointSchema = armFiguresSchema.extend({
   ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
   value: z.number(),
   roundMs: z.number(),
+  /** The limits of `--assert` at this step. Absent for a baseline. */
+  assertions: z.array(assertionResultSchema).optional(),
 });
 
 const kneeSchema = z.object({
   arm: z.string(),
-  /** The highest sustained job rate below `failedPerSecond`. null if the backlog grew at every rate. */
+  /** The highest sustained job rate below `failedPerSecond`. null if no rate was sustained. */
   heldPerSecond: z.number().nullable(),
-  /** The lowest rate at which the backlog grew. null: it never did. */
+  /** The lowest rate at which the backlog grew, or a limit was not kept. null: there was none. */
   failedPerSecond: z.number().nullable(),
 });
 
@@ -513,6 +542,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       isFiltered: z.boolean(),
       /** The latency of all successful acquires, including those that a machine stall may have delayed. */
       unfiltered: latencySchema,
+      unfilteredRelease: latencySchema.optional(),
     })
     .optional(),
 });
@@ -648,6 +678,8 @@ export const lockResultSchema = z.object({
   costs: z.array(lockCostsSchema).optional(),
   /** Workers that crashed in a benchmark. The history does not record them. */
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),
+  /** The limits of `--assert`, for each lock. Each is also a property. */
+  assertions: z.array(assertionResultSchema).optional(),
   /** Suspicious lock behavior that caused no violation. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(warningSchema),
@@ -688,6 +720,8 @@ export type TrialResult = z.infer<typeof trialSchema>;
 export type LockSearchSummary = z.infer<typeof exploredLockSchema>;
 export type StatisticalPower = z.infer<typeof powerSchema>;
 export type DuplicateRateBounds = z.infer<typeof boundsSchema>;
+export type FailoverFigures = z.infer<typeof failoverFiguresSchema>;
+export type AssertionResult = z.infer<typeof assertionResultSchema>;
 export type MemoryUse = z.infer<typeof memoryUseSchema>;
 export type LongRunPoint = z.infer<typeof longRunPointSchema>;
 export type LockResult = z.infer<typeof lockResultSchema>;

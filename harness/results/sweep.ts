@@ -1,7 +1,7 @@
 import { groupBy } from "../core/collections.ts";
 import { flagName } from "../core/config/option.ts";
 import { hasGrowingBacklog, mergeRoundMetrics } from "./add-figures.ts";
-import type { ArmFigures, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
+import type { AssertionResult, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
 
 /** The flag of a swept option, such as `--clock-offset`. */
 export const flagOfSweep = (of: ParameterSweep["of"]): string => `--${flagName(of)}`;
@@ -30,14 +30,18 @@ export function assembleSweep(of: ParameterSweep["of"], parts: readonly SweepPoi
   };
 }
 
+/** The first limit that a step did not keep, or did not provably keep. */
+export const findMissedLimit = ({ assertions = [] }: Pick<SweepPoint, "assertions">): AssertionResult | undefined =>
+  assertions.find(({ state }) => state === "violated") ?? assertions.find(({ state }) => state !== "held");
+
 /**
- * Finds the knee of a rate sweep: the lowest rate at which the backlog grew, and the highest rate below that.
+ * Finds the knee of a rate sweep: the lowest rate at which the backlog grew or a limit was missed, and the highest rate below that.
  * If the backlog grew at 400/s but not at 350/s or 450/s, the sustained rate is 350/s: 450/s was luck.
  */
 export function findSaturationPoint(
-  points: readonly (Pick<ArmFigures, "backlog"> & { value: number })[],
+  points: readonly Pick<SweepPoint, "backlog" | "value" | "assertions">[],
 ): Omit<SaturationPoint, "arm"> {
-  const failed = points.filter(hasGrowingBacklog).map(({ value }) => value);
+  const failed = points.filter((point) => hasGrowingBacklog(point) || findMissedLimit(point)).map(({ value }) => value);
   const lowestFailed = Math.min(...failed);
   const held = points.map(({ value }) => value).filter((value) => value < lowestFailed);
   return {

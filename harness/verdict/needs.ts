@@ -45,6 +45,7 @@ export const REQUIRED_EVIDENCE = {
   "lock: fencing": { tokens: "The lock declares fencing tokens, but no acquire returned one." },
   "lock: jobs": { jobs: "No job was done." },
   "lock: no crash": { calls: "No worker called the lock." },
+  "lock: limit": { measured: "The figure was not measured." },
   "lock: own check": { grants: LOCK_NEVER_GRANTED_MESSAGE },
 
   // What must have happened in a custom simulation before each property can pass, with the message to show if it did not.

@@ -7,6 +7,7 @@ import { type ChartBar, horizontalBarChart, throughputBars } from "../html/chart
 import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/charts/histogram.ts";
 import type { LockChartSeries } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
+import { listChartLimits } from "../summary/assertions.ts";
 import { describeMeasurementPhase, describeRedisPauseBenchmark } from "../summary/lock-benchmarks.ts";
 import { locksAndMainBaseline } from "../summary/lock-figures.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
@@ -39,7 +40,7 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
   };
   const draw = (): Markup[] => [
     drawDuplicateJobsTable(result),
-    latencyHistogram(card, histogramSeries(acquire, result, locks)),
+    latencyHistogram(card, histogramSeries(acquire, result, locks), listChartLimits(result, acquire.name)),
     result.fullLoad ? drawFullLoad(result, locks) : drawRate(result, compared),
   ];
   return () => html`<div class="cards">${draw()}</div>${result.status !== "failed" && drawDuplicateExample(result)}`;
@@ -54,6 +55,7 @@ export function drawPauseAndStallHistograms(result: LockResult, arms: DrawnArms)
     latencyHistogram(
       { id: `histogram-${metric.name}`, title: metric.label, note },
       histogramSeries(metric, result, arms),
+      listChartLimits(result, metric.name),
     );
   const unfiltered =
     "Every call of the latency benchmark, including those that were set aside because the machine stalled.";

@@ -14,7 +14,7 @@ import {
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { ReportTable, TableCell } from "../document.ts";
-import { formatMs, formatNumber, formatPercent, formatPercentile } from "../format.ts";
+import { formatMs, formatNumber, formatPercent, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";
 import { describeMeasurementPhase } from "../summary/lock-benchmarks.ts";
@@ -116,6 +116,8 @@ function countCell(metric: CountMetric, from: LockMeasurements): TableCell {
   if (!value) return emptyTableCell();
   if (metric === lockMetrics.duplicates)
     return { text: describeDuplicates(from.arm.jobs), tone: toneOfDuplicates(from.arm) };
+  if (metric === lockMetrics.lostLocks)
+    return { text: `${formatNumber(value.seen)} of ${formatNumber(value.n)}`, tone: value.seen > 0 ? "bad" : "good" };
   return countTableCell(value.seen, metric.phase === "rounds");
 }
 
@@ -209,7 +211,10 @@ function latencyRows(metric: LatencyMetric, columns: readonly LockMeasurements[]
   const key = metric.showsMaximum ? "maxMs" : chooseTailPercentile(measured);
   const cells = columns.map(metric.read).map((latency) => {
     if (latency === undefined || latency.count === 0) return emptyTableCell();
-    const [middle, tail] = [formatPercentile(latency, "p50Ms"), formatMs(latency[key])];
+    // A run has few failovers, and its heading says how many.
+    const middle = metric === lockMetrics.downtime ? formatMs(latency.p50Ms) : formatPercentile(latency, "p50Ms");
+    const tail = formatMs(latency[key]);
+    if (middle === MISSING_VALUE_DASH) return plainTableCell(`max ${formatMs(latency.maxMs)}`);
     const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
     return plainTableCell(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
   });

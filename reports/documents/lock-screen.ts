@@ -6,6 +6,7 @@ import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { TerminalSummary } from "../document.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joinWithAnd, plural } from "../format.ts";
+import { assertionTable } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
@@ -60,8 +61,7 @@ function describeParts({ parts, simulated }: LockResult): string {
 
 /** The one-screen terminal summary of a lock run without defects. */
 export function summariseForTerminal(result: LockResult): TerminalSummary {
-  const table = headlineTable(result);
-  const figures = table ? [{ table }] : [];
+  const figures = [headlineTable(result), assertionTable(result)].flatMap((table) => (table ? { table } : []));
   const conditions = [
     ...describeQueueSettings(result),
     ...explainBacklog(result),

@@ -9,6 +9,7 @@ import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { renderSentenceList, renderTabGroup } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
+import { assertionTable, listChartLimits } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import {
   describeDuplicateRateBounds,
@@ -62,6 +63,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
       ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
     ],
+    overview: assertionTable(result),
     evidence: [],
     sections: [
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
@@ -175,23 +177,34 @@ function latencies(result: LockResult, arms: readonly LockChartSeries<ArmResult>
     title: string,
     of: readonly LockChartSeries<ArmResult>[],
     pick: (arm: ArmResult) => Latency | undefined,
+    figure = "",
   ) => {
     const series = of.flatMap(({ arm, label, series: colour }) => {
       const latency = pick(arm);
       return latency ? [{ label, series: colour, latency }] : [];
     });
-    return { title, content: percentileSpectrum({ id, title }, series) };
+    return { title, content: percentileSpectrum({ id, title }, series, listChartLimits(result, figure)) };
   };
   const competing = locks.filter(({ arm }) => arm.hotKeys);
   const charts = [
-    spectrum("benchmark", lockMetrics.acquire.label, locks, (arm) =>
-      lockMetrics.acquire.read(collectLockMeasurements(result, arm)),
+    spectrum(
+      "benchmark",
+      lockMetrics.acquire.label,
+      locks,
+      (arm) => lockMetrics.acquire.read(collectLockMeasurements(result, arm)),
+      "acquire",
     ),
-    spectrum("grant", lockMetrics.grant.label, competing, ({ grant }) => grant),
+    spectrum("grant", lockMetrics.grant.label, competing, ({ grant }) => grant, "grant"),
     spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
-    spectrum("acquire", lockMetrics.acquireInRounds.label, locks, ({ acquire }) => acquire),
-    spectrum("acquire-outside", lockMetrics.acquireOutsideFaults.label, locks, (arm) => arm.acquireOutsideFaults),
-    spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response),
+    spectrum("acquire", lockMetrics.acquireInRounds.label, locks, ({ acquire }) => acquire, "acquireInRounds"),
+    spectrum(
+      "acquire-outside",
+      lockMetrics.acquireOutsideFaults.label,
+      locks,
+      (arm) => arm.acquireOutsideFaults,
+      "acquireOutsideFaults",
+    ),
+    spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response, "response"),
     spectrum("service", "From delivery to acknowledgement", arms, ({ service }) => service),
   ].filter(({ content }) => content.text !== "");
   return charts.length === 0 ? html`` : renderTabGroup("latency-of", charts);

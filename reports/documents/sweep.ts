@@ -6,17 +6,21 @@ import {
   type ParameterSweep,
   type SweepPoint,
 } from "../../harness/results/lock-schema.ts";
-import type { ReportBlock, ReportDocument, ReportSection, ReportTable } from "../document.ts";
+import { findMissedLimit } from "../../harness/results/sweep.ts";
+import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
 import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
+import type { ChartLimit } from "../html/charts/figure.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
 import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
+import { listChartLimits } from "../summary/assertions.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
 import { chooseLoadMetrics, formatLoadMetric, isMetricApplicable, loadMetricLabel } from "../summary/load-figures.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
   findBottleneckAtSaturation,
+  findEndingLimit,
   formatHighestSustainedRate,
   formatSweepStep,
   formatSweptValue,
@@ -57,6 +61,7 @@ export function buildSweepReport(result: LockResult, sweep: ParameterSweep): Rep
       sweepChartSection(
         sweep.of,
         listSweepSeries(sweep).map((points) => ({ points, label: lockColumnHeading(points[0]!) })),
+        (figure) => listChartLimits(result, figure),
       ),
       {
         id: "steps",
@@ -68,7 +73,11 @@ export function buildSweepReport(result: LockResult, sweep: ParameterSweep): Rep
 }
 
 /** Plots each metric against the swept option. */
-export function sweepChartSection(of: ParameterSweep["of"], arms: readonly Omit<SweepLine, "series">[]): ReportSection {
+export function sweepChartSection(
+  of: ParameterSweep["of"],
+  arms: readonly Omit<SweepLine, "series">[],
+  limitsOf: (figure: string) => ChartLimit[] = () => [],
+): ReportSection {
   let locks = 0;
   const lines = arms.map((arm) => ({
     ...arm,
@@ -81,7 +90,7 @@ export function sweepChartSection(of: ParameterSweep["of"], arms: readonly Omit<
   const charts = () =>
     figures.map((shown, index) => ({
       title: loadMetricLabel(shown),
-      content: sweepChart(`sweep-${index}`, of, shown, lines),
+      content: sweepChart(`sweep-${index}`, of, shown, lines, shown.unit === "ms" ? limitsOf(shown.metric) : []),
     }));
   return {
     id: "sweep",
@@ -95,8 +104,11 @@ function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): Repor
     isMetricApplicable(figure, points[0]!),
   );
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
-  const backlog = (point: SweepPoint) =>
-    hasGrowingBacklog(point) ? ({ text: "not sustained", tone: "strong" } as const) : "sustained";
+  const backlog = (point: SweepPoint): TableCell => {
+    const missed = findMissedLimit(point);
+    if (missed) return { text: missed.state === "violated" ? "over a limit" : "unclear", tone: "strong" };
+    return hasGrowingBacklog(point) ? { text: "not sustained", tone: "strong" } : "sustained";
+  };
   return {
     head: [
       lockColumnHeading(points[0]!),
@@ -117,7 +129,10 @@ function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee) return [];
     const { failedPerSecond: failed } = knee;
-    const limit = failed === null ? MISSING_VALUE_DASH : (findBottleneckAtSaturation(sweep, knee)?.what ?? "lock");
+    const limit =
+      failed === null
+        ? MISSING_VALUE_DASH
+        : (findEndingLimit(sweep, knee)?.text ?? findBottleneckAtSaturation(sweep, knee)?.what ?? "lock");
     return [
       [
         lockColumnHeading(point!),
@@ -146,6 +161,9 @@ function nameLimitsOfKnees(sweep: ParameterSweep): string[] {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee?.failedPerSecond) return [];
     const [limit, name] = [findBottleneckAtSaturation(sweep, knee), lockColumnHeading(point!)];
+    const missed = findEndingLimit(sweep, knee);
+    if (missed)
+      return `${name} at ${formatSweptValue("rate", knee.failedPerSecond)}: ${escapeAndTruncate(missed.message, 400)}`;
     if (limit)
       return `${name} at ${formatSweptValue("rate", knee.failedPerSecond)}: the ${limit.what} was the bottleneck: ${limit.why}.`;
     return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may sustain a higher rate.`;

@@ -325,6 +325,7 @@ ${seriesNames.map((series) => `.${series}{--c:var(--${series})}`).join("\n")}
 .ring{fill:var(--surface);stroke:var(--c);stroke-width:1.75}
 .bar{fill:var(--c)}
 .offered{fill:var(--ink-3);opacity:.22}
+.limit{stroke:var(--ink-2);stroke-width:1.25;stroke-dasharray:5 3}
 .axis{stroke:var(--ink-3);stroke-width:1}
 .grid{stroke:var(--rule);stroke-width:1}
 .tick,.label{fill:var(--ink-3);font-size:12px}

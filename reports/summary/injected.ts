@@ -1,14 +1,20 @@
 // The conditions of a lock run in one line: the faults that happened, with their sizes.
 import { groupBy } from "../../harness/core/collections.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
-import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd } from "../format.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { locksWithoutBaselines } from "./lock.ts";
 
 const MOST_KINDS = 6;
 
 /** Describes the faults that a lock run injected, such as "With 1.5 ms jitter (p99), 2 s Redis pause". */
 export function describeInjectedFaults(result: LockResult): string {
-  const described = listInjected(result).toSorted(byDisplayRank).map(describeFault);
+  const failovers = Math.max(0, ...result.arms.map(({ failover }) => failover?.downtime.count ?? 0));
+  const ofFailovers = result.topology === "redlock" ? "redis-kill" : "redis-failover";
+  const described = listInjected(result)
+    .toSorted(byDisplayRank)
+    .map((fault) =>
+      failovers > 0 && fault.name === ofFailovers ? describeFailovers(fault, failovers) : describeFault(fault),
+    );
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
   const named = [...kinds.values()].map((same) => {
     const { kind, unit, write = writeMs } = same[0]!;
@@ -63,6 +69,11 @@ const pauseNames = new Map([
 ]);
 
 export const isPauseFault = ({ name }: FaultRecord): boolean => pauseNames.has(name);
+
+function describeFailovers({ name, target }: FaultRecord, count: number): DescribedFault {
+  const ofServers = `${plural(count, "loss", "losses")} of ${plural(target.split(" ").length, "server")}`;
+  return { kind: name === "redis-kill" ? ofServers : plural(count, "failover"), sizeMs: undefined };
+}
 
 function describeFault(fault: FaultRecord): DescribedFault {
   const { name, params } = fault;

@@ -54,7 +54,7 @@ function percentiles(metric: string, name: string, pick: (figures: ArmFigures) =
   return { p50: of("p50", "p50"), p99: of("p99", "p99"), max: of("max", "max") };
 }
 
-const grant = percentiles("grant", "To grant", ({ grant }) => grant);
+const grant = percentiles("grant", "Wait for the lock", ({ grant }) => grant);
 
 const commands = (each: string): LoadMetric => ({
   metric: "commands",
@@ -151,6 +151,8 @@ export const fixedRateJobMetrics = {
     better: "lower",
     read: ({ backlog }) => (backlog?.arrived ? Math.max(0, backlog.grewBy) / backlog.arrived : undefined),
   },
+  acquireP50: { ...acquire.p50, needsLock: true },
+  acquireP99: { ...acquire.p99, needsLock: true },
   grantP50: { ...grant.p50, needsLock: true },
   grantP99: { ...grant.p99, needsLock: true },
   commands: { ...commands("job"), needsLock: true },

@@ -21,6 +21,7 @@ import {
   joinWithAnd,
   plural,
 } from "../format.ts";
+import { isDecidedByAssertions } from "./assertions.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "./handler.ts";
 import { listPropertyNamesInState } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
@@ -31,6 +32,7 @@ export function lockRunHeadline(result: LockResult): string {
   const locks = locksWithoutBaselines(result);
   const names = joinWithAnd(locks.map(({ name }) => escapeAndTruncate(name, 60)));
   if (result.status === "interrupted") return result.parts ? describeVerdictSoFar(result) : interruptedHeadline;
+  if (isDecidedByAssertions(result)) return escapeAndTruncate(result.statusReason, 1000);
   if (result.status === "failed") return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
   if (result.status === "unknown") {
     const { power, doubts = [], properties = [], latency = [], fullLoad = [] } = result;
@@ -92,7 +94,8 @@ export function describeFailedLocks(result: LockResult): string {
 export function lockVerdictReason(result: LockResult): string | undefined {
   const { status, power, statusReason } = result;
   const skipped = describeSkippedTests(result);
-  return status === "passed" && power !== null ? skipped : [statusReason, skipped].filter(Boolean).join(" ");
+  const isSaid = (status === "passed" && power !== null) || isDecidedByAssertions(result);
+  return isSaid ? skipped : [statusReason, skipped].filter(Boolean).join(" ");
 }
 
 export function describeSkippedTests({ tests }: LockResult): string | undefined {

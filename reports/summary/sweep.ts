@@ -1,5 +1,6 @@
 import { formatDurationMs } from "../../harness/core/config/units.ts";
 import {
+  type AssertionResult,
   type ChosenTtl,
   isSweptUnderFaults,
   type LockResult,
@@ -8,8 +9,8 @@ import {
   type SweepPoint,
   type SweptOption,
 } from "../../harness/results/lock-schema.ts";
-import { flagOfSweep, groupSweepPointsByLock } from "../../harness/results/sweep.ts";
-import { formatDuration, formatNumber, joinWithAnd, plural } from "../format.ts";
+import { findMissedLimit, flagOfSweep, groupSweepPointsByLock } from "../../harness/results/sweep.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { type Bottleneck, findBottleneck } from "./bottleneck.ts";
 
 /** The swept options whose values are not times: how a value is written, and what the axis is called. */
@@ -65,6 +66,7 @@ export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint
       ? `No check failed for ${who} in ${plural(steps.length, "step")}, ${range}.`
       : `The performance of ${who} was measured ${range}.`;
   }
+  if (sweep.points.some(({ assertions }) => assertions)) return describeCapacities(sweep, locks, nameArm);
   const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
     return knee
@@ -74,6 +76,36 @@ export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint
   // Say if the machine was the bottleneck, so that readers do not take the rates as a ranking of the locks.
   const isBusy = sweep.knees.some((knee) => findBottleneckAtSaturation(sweep, knee)?.what === "machine");
   return `Highest sustained rate${isBusy ? ", with the machine at its limit" : ""}: ${joinWithAnd(held)}.`;
+}
+
+/** Says of each lock the highest rate that kept every limit, and what ended the search. */
+function describeCapacities(
+  sweep: ParameterSweep,
+  locks: readonly SweepPoint[],
+  nameArm: (point: SweepPoint) => string,
+): string {
+  const sentences = locks.flatMap((point) => {
+    const knee = sweep.knees?.find(({ arm }) => arm === point.name);
+    if (!knee) return [];
+    const capacity = `${nameArm(point)} keeps your limits up to ${formatHighestSustainedRate(knee)}.`;
+    if (knee.failedPerSecond === null) return capacity;
+    const at = `At ${formatSweptValue("rate", knee.failedPerSecond)}`;
+    const [missed, bottleneck] = [findEndingLimit(sweep, knee), findBottleneckAtSaturation(sweep, knee)];
+    if (missed) return `${capacity} ${at}, it misses ${escapeAndTruncate(missed.text)}.`;
+    if (!bottleneck) return `${capacity} ${at}, its backlog grows.`;
+    return `${capacity} ${at}, the ${bottleneck.what} ended the search, so the lock may reach more.`;
+  });
+  return sentences.join(" ");
+}
+
+const findFailedPoint = (
+  { points }: ParameterSweep,
+  { arm, failedPerSecond }: SaturationPoint,
+): SweepPoint | undefined => points.find(({ name, value }) => name === arm && value === failedPerSecond);
+
+/** The limit that ended a lock's rate search. Undefined if the backlog or the machine ended it. */
+export function findEndingLimit(sweep: ParameterSweep, knee: SaturationPoint): AssertionResult | undefined {
+  return findFailedPoint(sweep, knee)?.assertions?.find(({ state }) => state === "violated");
 }
 
 /** Recommends the TTL of the first lock, which the user asked about, and names those of the others. */
@@ -100,14 +132,15 @@ function recommendTtls(
 const SAME_KNEE = 1.1;
 
 /** The bottleneck at the first unsustained rate, unless it was the lock itself. */
-export function findBottleneckAtSaturation(
-  { points, knees = [] }: ParameterSweep,
-  { arm, failedPerSecond }: SaturationPoint,
-): Bottleneck | undefined {
-  const failed = points.find(({ name, value }) => name === arm && value === failedPerSecond);
-  if (failed === undefined) return undefined;
+export function findBottleneckAtSaturation(sweep: ParameterSweep, knee: SaturationPoint): Bottleneck | undefined {
+  const { points, knees = [] } = sweep;
+  const failed = findFailedPoint(sweep, knee);
+  if (failed === undefined || findEndingLimit(sweep, knee)) return undefined;
   const measured = findBottleneck(failed);
   if (measured) return measured;
+  const unclear = findMissedLimit(failed);
+  if (unclear)
+    return { what: "machine", why: `its delays could explain why ${escapeAndTruncate(unclear.text)} was missed` };
   if (failed.role === "control") return { what: "harness", why: "its queue and workers cannot handle a higher rate" };
   const control = points.find(({ role }) => role === "control");
   const withoutLock = knees.find((knee) => knee.arm === control?.name)?.failedPerSecond ?? Number.POSITIVE_INFINITY;

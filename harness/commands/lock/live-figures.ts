@@ -14,9 +14,11 @@ const ACTIVE_FAULTS: Readonly<Record<string, string>> = {
 export function describeLiveFigures({ arms }: LockPlan, figures: LiveFigures): string[] {
   const { jobsPerMinute, acquiresMs, duplicates, faults } = figures;
   const active = faults.map((name) => ACTIVE_FAULTS[name] ?? name);
-  if (jobsPerMinute === undefined) return active;
+  const withoutLock = duplicates.get(MAIN_BASELINE);
+  if (jobsPerMinute === undefined)
+    return [...(withoutLock ? [`duplicates without a lock: ${formatNumber(withoutLock)}`] : []), ...active];
   const ofLocks = arms.filter(({ role }) => role === "lock").map(({ name }) => formatNumber(duplicates.get(name)));
-  const baseline = duplicates.has(MAIN_BASELINE) ? ` (no lock: ${formatNumber(duplicates.get(MAIN_BASELINE))})` : "";
+  const baseline = withoutLock === undefined ? "" : ` (no lock: ${formatNumber(withoutLock)})`;
   return [
     `${formatNumber(Number(jobsPerMinute.toPrecision(3)))} jobs/min`,
     `acquire ${describeLatency(acquiresMs)}`,

@@ -7,6 +7,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
+import { judgeAssertions, withAssertionResults } from "../../lock/assertions/judge.ts";
 import { LongRunRig, runsArmsConcurrently } from "../../lock/long-run/rig.ts";
 import type { LongRunPlan } from "../../lock/long-run/split.ts";
 import { LongRunTotals } from "../../lock/long-run/totals.ts";
@@ -75,7 +76,8 @@ class LongRealRun {
   }
 
   private result(interrupted: string | undefined): LockResult {
-    return { ...this.totals.result(interrupted), ...this.run.envelope() };
+    const result = { ...this.totals.result(interrupted), ...this.run.envelope() };
+    return withAssertionResults(result, judgeAssertions(result, this.request.assertions ?? []));
   }
 
   private announce(): void {
@@ -118,6 +120,7 @@ class LongRealRun {
     });
     const timer = setInterval(() => this.showProgress(), PROGRESS_EVERY_MS);
     const secondStartedMs = performance.now();
+    this.totalMs = secondStartedMs - this.startedMs + (this.totalMs * (parts.count - 1)) / parts.count;
     try {
       for (let part = 2; part <= parts.count && !rig.signal.aborted; part += 1) {
         await this.recordPart(parts.planOf(part), rig, startedAtMonotonicNs);

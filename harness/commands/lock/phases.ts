@@ -7,6 +7,7 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
+import type { Assertion } from "../../lock/assertions/assertion.ts";
 import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
@@ -21,11 +22,11 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
 import type { LockCosts } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
-import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { CommandIo } from "../io.ts";
 import { listModulesForRemoteHost } from "../other-machines.ts";
 import type { Run } from "../run.ts";
 import { holdfastBuildId } from "../version.ts";
+import { countAllCosts } from "./costs.ts";
 import { showLockProgress } from "./progress.ts";
 import type { BackgroundLockSearch } from "./search.ts";
 
@@ -36,6 +37,8 @@ export interface RealRunRequest {
   sweep?: PlannedSweep | undefined;
   /** The latency and throughput benchmarks to run after the fault tests. */
   benchmarks?: readonly BenchmarkName[];
+  /** The limits of `--assert`. */
+  assertions?: readonly Assertion[];
   /** The locks whose commands, round trips and sleeps are counted in virtual time. */
   countedLocks?: readonly MatrixLock[];
   /** True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its plan. */
@@ -141,28 +144,18 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
     if (!resources || benchmarks.length === 0 || played.error !== undefined || io.signal.aborted) return played;
     await resources.closeSpares();
     await simulating;
-    played.benchmarks = await runBenchmarks(benchmarks, { ...setup, ...resources, onStart: shown.atBenchmark });
+    played.benchmarks = await runBenchmarks(benchmarks, {
+      ...setup,
+      ...resources,
+      assertions: request.assertions,
+      onStart: shown.atBenchmark,
+    });
     return played;
   } finally {
     over.abort(new Error("the run has ended."));
     shown.end();
     await resources?.close().catch(keepError);
   }
-}
-
-async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner): Promise<LockCosts[]> {
-  const all: LockCosts[] = [];
-  for (const lock of locks) {
-    const [{ countLockCallCosts }, { prepareLockForSearch }] = [
-      await import("../../lock/explore/explore.ts"),
-      await import("../explore/explore.ts"),
-    ];
-    if (owner.signal.aborted) break;
-    // A lock that cannot be simulated gets no command counts, only measured timings.
-    const costs = await countLockCallCosts(await prepareLockForSearch(lock), owner).catch(() => undefined);
-    if (costs) all.push({ arm: lock.name, ...costs });
-  }
-  return all;
 }
 
 /** Waits for the hosts of `--remote-workers` to connect, and assigns them the highest worker numbers. */

@@ -11,10 +11,12 @@ import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts
 import { randomStream } from "../../core/random-stream.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import { countNeededSamples } from "../../lock/assertions/assertion.ts";
 import { readCallOption } from "../../lock/call/call.ts";
 import {
   countLongRunParts,
@@ -36,6 +38,7 @@ import {
   rejectConflictingOptions,
 } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
+import { fitFailoversToRun } from "../../lock/plan/failover.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
@@ -70,6 +73,7 @@ import {
   refuseUnusedRenews,
   supportedAckModes,
 } from "../workloads.ts";
+import { refuseUnmeasuredAssertions } from "./assertions.ts";
 import { chooseFixedKeyDefaults, rejectFixedKeyConflicts } from "./fixed-key.ts";
 import type { RealRunRequest } from "./phases.ts";
 import { BENCHMARKS, includesTest, listLockTests, skipUnsupportedTest } from "./tests.ts";
@@ -124,7 +128,9 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
   }
+  refuseUnmeasuredAssertions({ values, plan, tests, locks });
   const benchmarks = BENCHMARKS.filter((name) => includesTest(tests, name));
+  const countsCosts = benchmarks.length > 0 || values.assert.some(({ metric }) => metric.phase === "virtual time");
   return {
     ...request,
     plan,
@@ -140,7 +146,8 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
         : [],
     repeatsTrials: true,
     benchmarks,
-    countedLocks: benchmarks.length === 0 ? [] : locks.filter((lock) => lock.queue === undefined && !lock.isBridged),
+    assertions: [...new Map(values.assert.map((assertion) => [assertion.text, assertion])).values()],
+    countedLocks: countsCosts ? locks.filter((lock) => lock.queue === undefined && !lock.isBridged) : [],
     adjustments: [
       ...adjustments,
       ...locks.flatMap(({ name, suppliedClient }) =>
@@ -230,17 +237,18 @@ async function planRun(
     hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
     sizes: { jitter, pause, clockOffset },
   });
-  const readFaultsFor = (step: LockOptionValues, faultContext: PlanContext): Promise<FaultPlan> =>
-    readFaultOptions(faultTexts(step), folderOf("faults"), faultContext, context.cwd);
+  const entries = await readFaultEntries(faultTexts(values), folderOf("faults"), context.cwd);
+  const resolveFaults = (faultContext: PlanContext): FaultPlan =>
+    resolveEntries(fitFailoversToRun(entries, faultContext), faultContext);
   // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is reported quickly.
   const hasChosenRounds = isSetByUser(origins.rounds);
   const jobTime = readJobTime(values.jobTime, folderOf("jobTime"));
   let count = countLongRunParts(values, { hasChosenRounds, longestJobMs: longestJobMs(jobTime) });
-  const fits = async (faultContext: PlanContext) =>
-    fitsInRound(await readFaultsFor(values, faultContext), faultContext);
+  const fits = (faultContext: PlanContext) =>
+    tryOr(() => fitsInRound(resolveFaults(faultContext), faultContext), false);
   // Faults that need longer rounds get fewer parts.
-  while (count > 1 && !(await fits(faultContextFor(values, count)).catch(() => false))) count = Math.floor(count * 0.8);
-  await readFaultsFor(values, faultContextFor(values, count));
+  while (count > 1 && !fits(faultContextFor(values, count))) count = Math.floor(count * 0.8);
+  resolveFaults(faultContextFor(values, count));
   for (const value of values.sweep?.values ?? [undefined])
     refuseOversizedParts(optionsForSweepStep(values, value), count, hasChosenRounds);
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf, choosesTtl);
@@ -253,7 +261,7 @@ async function planRun(
   const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
   const checks = await resolveCustomCheckFiles(values.check, folderOf("check"));
   /** The experiment for the options of the whole run, or for those of one step of a sweep. */
-  const experimentFor = async (step: LockOptionValues): Promise<LockExperiment> => ({
+  const experimentFor = (step: LockOptionValues): LockExperiment => ({
     values: { ...step, rounds: countRoundsOfPart(step, count) },
     seed,
     ack,
@@ -270,19 +278,19 @@ async function planRun(
     lockInQueue,
     checks,
     control: noLockBaselineModule(),
-    faults: await readFaultsFor(step, {
+    faults: resolveFaults({
       ...faultContextFor(step, count),
       catchUpMs: usesDoneMarker ? BULLMQ_CATCH_UP_MS : 0,
     }),
     faultContext: faultContextFor(step, count),
     hasOneBaseline: count > 1 && !values.virtual,
   });
-  const experiment = await experimentFor(values);
+  const experiment = experimentFor(values);
   const rounds = makeLockPlan(experiment);
   const tried = locks.map(matrixLockOf);
   const tests = listLockTests({ values, plan: rounds, locks: tried, isSplit: count > 1 });
   if (values.sweep) {
-    const sweep = await planSweep(options, rounds, { experimentFor, choosesTtl });
+    const sweep = planSweep(options, rounds, { experimentFor, choosesTtl });
     return { plan: sweep.planOf(sweep.first), sweep, tests, locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
@@ -307,19 +315,17 @@ async function planRun(
 }
 
 /** Plans a `--sweep`. The second parameter is the plan that the same options would produce without `--sweep`. */
-async function planSweep(
+function planSweep(
   { values, origins }: LockOptions,
   { arms, load, roundMs, seed }: LockPlan,
-  {
-    experimentFor,
-    choosesTtl,
-  }: { experimentFor(step: LockOptionValues): Promise<LockExperiment>; choosesTtl: boolean },
-): Promise<PlannedSweep> {
+  { experimentFor, choosesTtl }: { experimentFor(step: LockOptionValues): LockExperiment; choosesTtl: boolean },
+): PlannedSweep {
   const { of, values: swept } = values.sweep!;
   const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
   const askedMs = of === "rate" && values.virtual && !isSetByUser(origins.duration) ? undefined : roundMs;
+  const minJobsPerRound = Math.ceil(Math.max(0, ...values.assert.map(countNeededSamples)) / values.rounds);
   const experiments = new Map<number, LockExperiment>();
-  for (const one of swept ?? [value]) experiments.set(one, await experimentFor(optionsForSweepStep(values, one)));
+  for (const one of swept ?? [value]) experiments.set(one, experimentFor(optionsForSweepStep(values, one)));
   // The baseline without the "already done?" check adds nothing to a sweep. A search for a TTL needs a baseline only to confirm it.
   const measured = arms.filter(({ name, role }) => (choosesTtl ? role === "lock" : name !== NO_DONE_CHECK_BASELINE));
   return {
@@ -327,10 +333,11 @@ async function planSweep(
     values: swept,
     choosesTtl,
     roundMs: askedMs,
+    minJobsPerRound,
     first: {
       value,
       arms: measured.map(({ name }) => name),
-      roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
+      roundMs: of === "rate" ? shortestRoundMs(value, { roundMs: askedMs, minJobsPerRound }) : roundMs,
     },
     planOf(step) {
       // A search chooses further rates and TTLs. They change neither the faults nor the jobs' times, so any experiment fits.
@@ -500,6 +507,10 @@ export async function readFaultOptions(
   context: PlanContext,
   cwd: string,
 ): Promise<FaultPlan> {
+  return resolveEntries(await readFaultEntries(texts, folder, cwd), context);
+}
+
+async function readFaultEntries(texts: readonly string[], folder: string, cwd: string): Promise<FaultEntry[]> {
   const entries: FaultEntry[] = [];
   for (const text of texts) {
     // A fault expression ends with a name or a parenthesis, so a file extension identifies a path.
@@ -516,7 +527,7 @@ export async function readFaultOptions(
       : { name: "faults", text };
     entries.push(...parseStructured(source));
   }
-  return resolveEntries(entries, context);
+  return entries;
 }
 
 function readJobTime(written: JobTimeOption, folder: string): JobTime {

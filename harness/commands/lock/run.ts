@@ -1,3 +1,4 @@
+import { judgeAssertions, withAssertionResults } from "../../lock/assertions/judge.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
@@ -8,9 +9,13 @@ import { runLockInVirtualTime } from "./virtual-run.ts";
 
 /** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
-  const { sweep, uncontestedLocks = [], amend = (result) => result } = request;
+  const { sweep, assertions = [], uncontestedLocks = [], amend = (result) => result } = request;
   return await recordRun({ kind: "lock", request, io }, async (run) => {
-    const result = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
+    const measured = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
+    // Sweeps and long real runs judge their limits as they go.
+    const result = measured.assertions
+      ? measured
+      : withAssertionResults(measured, judgeAssertions(measured, assertions));
     if (result.status !== "passed" || uncontestedLocks.length === 0) return result;
     return await (await import("./search.ts")).markLocksThatDoNotExclude(result, uncontestedLocks, run, io);
   });

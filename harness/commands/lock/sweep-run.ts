@@ -59,6 +59,7 @@ export async function recordSweepRun(
     run,
     io,
     virtual,
+    assertions: request.assertions ?? [],
     recordPart,
     unfinished: (interrupted) => makeUnfinishedLockResult(request, { ...first, ...run.envelope(), interrupted }),
   });

@@ -4,6 +4,9 @@ import { formatSweepStep } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
+import type { Assertion } from "../../lock/assertions/assertion.ts";
+import { measureUntilSettled, withAssertionResults } from "../../lock/assertions/judge.ts";
+import { judgeSweep, judgeSweepStep } from "../../lock/assertions/of-sweep.ts";
 import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
 import { nextSweepStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
@@ -17,7 +20,7 @@ import {
   type SweepPoint,
 } from "../../results/lock-schema.ts";
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
-import { assembleSweep, groupSweepPointsByLock, mergeSweepPoints } from "../../results/sweep.ts";
+import { assembleSweep, findMissedLimit, groupSweepPointsByLock, mergeSweepPoints } from "../../results/sweep.ts";
 import { findShortestSafeTtlMs, ignoresTtl } from "../../results/ttl.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
@@ -31,6 +34,7 @@ export interface SweepRunContext {
   run: Run<"lock">;
   io: CommandIo;
   virtual: boolean;
+  assertions: readonly Assertion[];
   /** Runs the plan of one sweep step, checks its history, and returns its result. */
   recordPart(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
   /** Builds the placeholder result that is stored until the sweep's first run has finished. */
@@ -67,6 +71,16 @@ function listUnansweredTtls({ of, ttls = [], points }: ParameterSweep): Property
   });
 }
 
+/** A row for each lock whose backlog grew even at the lowest rate, so that the sweep found no capacity. */
+function listOverloaded({ knees = [], points }: ParameterSweep): Property[] {
+  return knees.flatMap(({ arm, heldPerSecond }): Property[] => {
+    const lowest = points.find(({ name, role }) => name === arm && role === "lock");
+    if (heldPerSecond !== null || !lowest || !hasGrowingBacklog(lowest)) return [];
+    const message = `The backlog of ${arm} grew even at ${formatSweepStep("rate", lowest.value)}. Try lower rates, more --workers or a higher --concurrency.`;
+    return [{ name: "capacity", arm, state: "not tested", message }];
+  });
+}
+
 /** With how many other seeds a chosen TTL is confirmed. */
 const CONFIRMATIONS = 2;
 
@@ -90,10 +104,24 @@ class SweepRecorder {
    * for longer.
    */
   async measure(step: SweepStep): Promise<void> {
-    let points = await this.runStep(step);
-    const roundMs = roundMsForJobs(points.filter(hasGrowingBacklog));
-    if (this.sweep.of === "rate" && roundMs > step.roundMs) points = await this.runStep({ ...step, roundMs });
-    this.points = mergeSweepPoints([...this.points, ...points]);
+    const latest = new Map<string, SweepPoint>();
+    let next = step;
+    const measureOnce = async (): Promise<void> => {
+      let points = await this.runStep(next);
+      const roundMs = roundMsForJobs(points.filter(hasGrowingBacklog));
+      if (this.sweep.of === "rate" && roundMs > next.roundMs) {
+        next = { ...next, roundMs };
+        points = await this.runStep(next);
+      }
+      for (const point of points) latest.set(point.name, point);
+      if (this.sweep.of === "rate") next = { ...next, arms: points.filter(findMissedLimit).map(({ name }) => name) };
+    };
+    // Counts under faults are no timings, and a backlog ends the search anyway, so neither is measured again.
+    const mayRepeat = !this.tools.virtual && !isSweptUnderFaults(this.sweep.of);
+    const judge = () =>
+      [...latest.values()].flatMap((point) => (mayRepeat && !hasGrowingBacklog(point) && point.assertions) || []);
+    await measureUntilSettled(measureOnce, judge, this.tools.io.signal);
+    this.points = mergeSweepPoints([...this.points, ...latest.values()]);
   }
 
   /** Runs each lock's shortest safe TTL with other seeds. A lock without one gets its longest, which shows what is wrong with it. */
@@ -128,7 +156,7 @@ class SweepRecorder {
       doubts: doubts.length > 0 ? doubts : undefined,
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
-    const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep)];
+    const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep), ...listOverloaded(sweep)];
     // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not test its jobs.
     const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
     const untested = judged.flatMap(({ value, properties = [] }) =>
@@ -139,7 +167,7 @@ class SweepRecorder {
       ),
     );
     const isTested = (line: string) => properties.some(({ name }) => line.startsWith(`${name}: `));
-    return {
+    const result = {
       ...whole,
       leftOut: whole.leftOut?.filter((line) => !isTested(line)),
       ...decideRunStatus({
@@ -150,6 +178,10 @@ class SweepRecorder {
         interrupted,
       }),
     };
+    return withAssertionResults(
+      result,
+      judgeSweep(sweep, this.tools.assertions, (value) => formatSweepStep(of, value)),
+    );
   }
 
   /** Runs one sweep step, and returns the measurements of each lock and baseline. Empty if the step was interrupted. */
@@ -160,13 +192,15 @@ class SweepRecorder {
     const isWhole = this.tools.virtual || isSweptUnderFaults(this.sweep.of);
     const parts = isWhole ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
     const points: SweepPoint[] = [];
+    let result: LockResult | undefined;
     for (const part of parts) {
-      const result = await this.runPart(part, step);
+      result = await this.runPart(part, step);
       if (!result) return [];
       for (const { name, lock, role, givenTtlMs, rounds } of result.arms)
         points.push({ name, lock, role, givenTtlMs, value, roundMs, rounds, ...mergeRoundMetrics(rounds) });
     }
-    return mergeSweepPoints(points);
+    const limits = { of: this.sweep.of, assertions: this.tools.assertions };
+    return result ? judgeSweepStep(mergeSweepPoints(points), result, limits) : [];
   }
 
   private async runPart(plan: LockPlan, step: SweepStep): Promise<LockResult | undefined> {

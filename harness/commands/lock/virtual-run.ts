@@ -16,6 +16,7 @@ import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import type { ProgressDisplay } from "../terminal.ts";
+import { countAllCosts } from "./costs.ts";
 import { nameOfRound } from "./progress.ts";
 import type { LockRequest } from "./request.ts";
 import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
@@ -58,7 +59,11 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
       unknown: [...unsimulated].map(([lock, reason]) => `${lock}: ${reason} Run it without --virtual.`),
     });
   const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
-  return await judgeHistory(request.plan, run.folder, all, { explored });
+  const costs = await countAllCosts(request.countedLocks ?? [], {
+    supervisor: await run.supervisor(),
+    signal: io.signal,
+  });
+  return await judgeHistory(request.plan, run.folder, all, { explored, costs });
 }
 
 /**

@@ -259,13 +259,16 @@ export const redisFailover = redisFault({
       sides: { a: replicas.map(({ name }) => name), b: [primary.name] },
     });
     await sleep(Number(fault.parameters.lag));
+    const [written, atNs] = [await system.listKeys?.(primary), nowNs()];
     await primary.kill();
+    const replicated = written && (await system.listKeys?.(successor));
+    const loss = replicated && { atNs, keys: [...new Set(written).difference(new Set(replicated))] };
     if (cluster) await cluster.promote(successor.name);
     else if (!sentinels) {
       await successor.admin.call("REPLICAOF", "NO", "ONE");
       await network.redirect?.(primary.name, successor.name);
     }
-    return { injectedAtNs, heal: () => network.clearFault(cut) };
+    return { injectedAtNs, loss, heal: () => network.clearFault(cut) };
   },
 });
 

@@ -243,7 +243,12 @@ export function summariseLockLatencies(
     notGranted: cycles.length - unfiltered.count,
     failures: { count: failures.length, cycles: cycles.length, first: failures[0] },
     slices: Array.from({ length: SLICES }, (_, slice) => summariseCalls(kept.slice(edge(slice), edge(slice + 1)))),
-    stalls: { disturbedShare: 1 - undisturbed.length / Math.max(1, cycles.length), isFiltered, unfiltered },
+    stalls: {
+      disturbedShare: 1 - undisturbed.length / Math.max(1, cycles.length),
+      isFiltered,
+      unfiltered,
+      unfilteredRelease: summariseLatencies(cycles.flatMap(({ releaseNs }) => releaseNs ?? [])),
+    },
   };
 }
 

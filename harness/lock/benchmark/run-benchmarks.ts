@@ -6,9 +6,12 @@ import { isBuiltInWorkload } from "../../core/folders.ts";
 import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { nullJournal } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
+import type { LockMeasurements, MeasurementPhase } from "../../results/lock-metrics.ts";
+import type { AssertionResult, BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
+import type { Assertion } from "../assertions/assertion.ts";
+import { judgeAssertion, measureUntilSettled } from "../assertions/judge.ts";
 import { detectLockLanguage } from "../bridge/languages.ts";
 import { hasFixedLockKey } from "../call/call.ts";
 import {
@@ -40,6 +43,8 @@ export interface BenchmarkResults {
 interface BenchmarkOptions extends WorkerSetup {
   plan: LockPlan;
   signal: AbortSignal;
+  /** The limits of `--assert`. A benchmark that does not keep its limits is repeated. */
+  assertions?: readonly Assertion[] | undefined;
   onStart(name: BenchmarkName, arm: string): void;
 }
 
@@ -69,14 +74,44 @@ export async function runBenchmarks(
   const mayRunFlatOut = plan.topology !== "external" || names.includes("throughput");
   for (const step of planSteps(plan)) {
     if (!names.includes(step.name) || signal.aborted) continue;
-    await runStep(step, options, results);
-    if (step.name === "latency" && mayRunFlatOut) await addSingleWorkerCosts(step.armRound, options, results);
+    const { name, armRound } = step;
+    const repeatForLimits = (phases: readonly MeasurementPhase[], measure: () => Promise<void>) =>
+      measureUntilSettled(measure, () => judgeLimits(phases, armRound.arm.name, options, results), signal);
+    await repeatForLimits(name === "latency" ? ["latency", "pause"] : ["saturation"], () =>
+      runStep(step, options, results),
+    );
+    if (name === "latency" && mayRunFlatOut)
+      await repeatForLimits(["best case", "long use"], () => addSingleWorkerCosts(armRound, options, results));
   }
   const baseline = plan.arms.findLast(({ role }) => role === "control");
   const withoutLock = mean(results.fullLoad.flatMap(({ slices }) => slices?.withoutLock ?? []));
   if (baseline && withoutLock !== null) results.fullLoad.unshift({ arm: baseline.name, jobsPerSecond: withoutLock });
   return results;
 }
+
+/** Judges the limits on what these phases have measured of one lock. */
+function judgeLimits(
+  phases: readonly MeasurementPhase[],
+  arm: string,
+  { assertions = [] }: BenchmarkOptions,
+  results: BenchmarkResults,
+): AssertionResult[] {
+  const isOwn = (one: { arm: string }): boolean => one.arm === arm;
+  const [latency, fullLoad] = [results.latency.find(isOwn), results.fullLoad.find(isOwn)];
+  // A benchmark that could not finish has given its warning, and would fail again.
+  if (phases.includes("saturation") ? !fullLoad : !latency) return [];
+  // The figures of these phases read nothing but the benchmarks.
+  const measured = { latency, fullLoad } as LockMeasurements;
+  return assertions
+    .filter(({ metric }) => phases.includes(metric.phase))
+    .map((assertion) => judgeAssertion(assertion, arm, measured));
+}
+
+/** Replaces a lock's entry from an earlier attempt. */
+const withEntry = <Entry extends { arm: string }>(entries: readonly Entry[], entry: Entry): Entry[] => [
+  ...entries.filter(({ arm }) => arm !== entry.arm),
+  entry,
+];
 
 async function runStep(step: Step, options: BenchmarkOptions, results: BenchmarkResults): Promise<void> {
   const { name, armRound } = step;
@@ -94,11 +129,11 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     await unlessAborted(signal, Promise.all([workers.load(), reference?.load(), servers.empty()]));
     await unlessAborted(signal, workers.connect(journal));
     if (reference) {
-      results.latency.push(await latencyOf(armRound, workers, reference, options));
+      results.latency = withEntry(results.latency, await latencyOf(armRound, workers, reference, options));
       await workers.finish(FINISH_MS);
       return;
     }
-    results.fullLoad.push(await throughputOf(armRound, workers, options));
+    results.fullLoad = withEntry(results.fullLoad, await throughputOf(armRound, workers, options));
     if (isBridged(lock) && !detectLockLanguage(lock))
       results.warnings.push(
         warning(

@@ -23,6 +23,7 @@ import {
 } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { findFailedRenewal } from "./failed-renewal.ts";
+import { findLocksLostInFailovers, LOST_IN_FAILOVER } from "./failover.ts";
 import { type LockHold, type PromisedLease, trimClockError } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import type { OverlappingHolders } from "./takeover.ts";
@@ -90,6 +91,13 @@ export const mutualExclusionChecker: LockPropertyChecker = {
       why: "A fault broke the lock's assumption that Redis keeps its keys and measures time correctly.",
       fix: `${FENCE} Keep the token counter in a store that survives Redis data loss. A longer TTL or renewal cannot protect a lost key.`,
     },
+    [LOST_IN_FAILOVER]: {
+      title: "A failover lost locks that were still held",
+      why: "Redis replicates asynchronously, so the new primary lacked the latest locks. Their jobs ran on, and any other worker could have taken the same locks.",
+      fix: `${FENCE} Keep the token counter in a store that survives Redis data loss. A longer TTL or renewal cannot protect a lost key.`,
+      followsFrom: ["exclusion: broken assumption"],
+      onlyInRounds: true,
+    },
     // No check reports this kind of finding any more. It stays defined, because older stored results and generated regression tests
     // name it.
     "linearizability: granted while held": {
@@ -142,6 +150,7 @@ export const mutualExclusionChecker: LockPropertyChecker = {
   cases: (round) => [
     ...findHolderOverlaps(round).flatMap((overlap) => (starvedMs(round, overlap) === undefined ? [overlap.case] : [])),
     ...lateEffectsOf(round),
+    ...findLocksLostInFailovers(round),
   ],
   doubts: (round) =>
     findHolderOverlaps(round).flatMap((overlap) => {

@@ -37,6 +37,7 @@ import {
 } from "./checker.ts";
 import { CLIENT_DEFECT, CLIENT_DEFECT_TAG, findConfusedClients } from "./client-defect.ts";
 import { effectsByJob } from "./effects.ts";
+import { listFailovers } from "./failover.ts";
 import { countLockHandovers, describeStarvedKeys, requiresLockHandover } from "./hand-overs.ts";
 import { detectHang, lockCallTimeLimitNs } from "./hang.ts";
 import type { LockHold } from "./holds.ts";
@@ -434,7 +435,9 @@ function wrongAnswer(round: LockRound, hold: LockHold): Anomaly | undefined {
   const [fault] = listDataLossOrClockFaults(round.index, acquire.invoke?.atNs ?? hold.startNs, end.atNs);
   if (fault) {
     const isLost = end.outcome === "not-owner" && round.promiseOf(hold, end.atNs).endNs > end.atNs;
-    return isLost
+    // A lock that a planned failover lost is a violation of mutual exclusion, which says the same.
+    const isReported = !round.plan.excusesLimits && listFailovers(round).some(({ lost }) => lost.includes(hold));
+    return isLost && !isReported
       ? found("broken assumption", `Holdfast had injected ${withArticle(fault.name)} earlier`, fault.event, fault.name)
       : undefined;
   }

@@ -58,6 +58,7 @@ export function classifyAnomaly(
   checker: LockPropertyChecker,
   options: ClassifyAnomalyOptions,
 ): ClassifiedAnomaly[] {
+  if (checker.classes[found.tag]?.onlyInRounds && (options.scenario || round.plan.excusesLimits)) return [];
   const facts = gatherFacts(found, round, checker, options);
   const [kind = "violation"] = RULES.find(([, applies]) => applies(facts)) ?? [];
   if (kind === "ignored") return [];

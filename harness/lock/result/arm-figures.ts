@@ -71,6 +71,7 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     leases: facts.leases,
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
+    failover: facts.failover,
   };
 }
 

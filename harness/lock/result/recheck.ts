@@ -9,6 +9,7 @@ import { readHistoryOfAnyVersion } from "../../results/migrate/history.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
+import { withAssertionResults } from "../assertions/judge.ts";
 import { CHECK_ERROR_PREFIX } from "../judge.ts";
 import { assembleLockResult, judgeRun, pickSearchAndBenchmarkResults } from "../judge-run.ts";
 import { loadCustomChecks } from "../own-checks.ts";
@@ -66,7 +67,8 @@ export async function recheckStoredRun(
     unknown: gap === undefined ? doubts : [gap, ...doubts],
     interrupted,
   });
-  return { run, result: { ...result, ...pickSearchAndBenchmarkResults(stored) } };
+  const whole = { ...result, ...pickSearchAndBenchmarkResults(stored) };
+  return { run, result: withAssertionResults(whole, stored.assertions ?? []) };
 }
 
 export function readPlan(folder: string): LockPlan {

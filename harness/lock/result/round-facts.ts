@@ -13,7 +13,7 @@ import {
   overlapsInterval,
 } from "../../history/fault-windows.ts";
 import { indexRoundEvents, type JobExecution, type RecordedCall, type RoundIndex } from "../../history/round-index.ts";
-import type { Backlog, HotKeyFigures, JobCounts, LeaseFigures } from "../../results/lock-schema.ts";
+import type { Backlog, FailoverFigures, HotKeyFigures, JobCounts, LeaseFigures } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { EnqueueTiming } from "../../statistics/starts.ts";
 import { findDuplicateJobs } from "../checks/duplicates.ts";
@@ -24,6 +24,7 @@ import { analyzeLockRound, type LockRound } from "../checks/round.ts";
 import { measureBacklog } from "./backlog.ts";
 import { measureContention, type RoundContention } from "./contention.ts";
 import { countDuplicatesByCause } from "./duplicate-causes.ts";
+import { measureFailovers } from "./failover.ts";
 import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
 import { measureLeases } from "./leases.ts";
 
@@ -72,6 +73,7 @@ export interface RoundMeasurements {
   /** Lock contention metrics. Undefined for a baseline, and with `--rate max`. */
   contention: RoundContention | undefined;
   hotKeys: HotKeyFigures | undefined;
+  failover: FailoverFigures | undefined;
 }
 
 export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): RoundMeasurements {
@@ -125,6 +127,7 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
     }),
     contention: isContended(armRound, plan) ? measureContention(round) : undefined,
     hotKeys,
+    failover: measureFailovers(round),
   };
 }
 

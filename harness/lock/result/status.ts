@@ -184,11 +184,14 @@ export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]):
 
 /**
  * Selects the faults that count towards a verdict: pauses, disconnections and key losses. If the round has none, milder faults such
- * as latency count.
+ * as latency count. A failover that Sentinel made is part of the fault that caused it.
  */
 function judgedFaults(index: RoundIndex): FaultWindow[][] {
-  const severe = faultsOf(index, (window) => isInterruptingFault(window) || window.effects.takesKeys !== undefined);
-  return severe.length > 0 ? severe : faultsOf(index, () => true);
+  const isInjected = ({ injected }: FaultWindow): boolean => injected?.outcome !== "observed";
+  const isSevere = (window: FaultWindow): boolean =>
+    isInterruptingFault(window) || window.effects.takesKeys !== undefined;
+  const severe = faultsOf(index, (window) => isInjected(window) && isSevere(window));
+  return severe.length > 0 ? severe : faultsOf(index, isInjected);
 }
 
 /** Merges overlapping faults, which hit the same jobs and so count as one statistical sample. */

@@ -22,12 +22,16 @@ export interface PlannedSweep {
   first: SweepStep;
   /** The round length from the options. If undefined, each round is just long enough to detect a backlog at its rate. */
   roundMs: number | undefined;
+  /** How many jobs a round of a rate sweep needs, so that its limits have enough samples. */
+  minJobsPerRound: number;
   planOf(step: SweepStep): LockPlan;
 }
 
 /** The rate search ends when the failed rate is within this factor of the sustained rate, which takes three bisections of a doubling. */
 const PRECISION = 1.1;
 const LOWEST_RATE = 1;
+/** The search goes no lower than the rate at which a round collects its samples in this time. */
+const LONGEST_SAMPLING_S = 20;
 const HIGHEST_RATE = 100_000;
 /**
  * The fewest jobs per round when searching for the highest sustainable rate. Overload is detected once the backlog grows by 5 jobs
@@ -42,9 +46,12 @@ const JOBS_A_VIRTUAL_ROUND = 300;
  */
 const JOB_TIMES_A_ROUND = 5;
 
-/** The shortest round in which a growing backlog shows at this rate. */
-export function shortestRoundMs(perSecond: number, askedMs: number | undefined): number {
-  const jobs = askedMs === undefined ? JOBS_A_VIRTUAL_ROUND : JOBS_A_ROUND;
+/** The shortest round in which a growing backlog shows at this rate, and which has enough samples for the limits. */
+export function shortestRoundMs(
+  perSecond: number,
+  { roundMs: askedMs, minJobsPerRound }: Pick<PlannedSweep, "roundMs" | "minJobsPerRound">,
+): number {
+  const jobs = Math.max(minJobsPerRound, askedMs === undefined ? JOBS_A_VIRTUAL_ROUND : JOBS_A_ROUND);
   return Math.ceil(Math.max(askedMs ?? 0, (1_000 * jobs) / perSecond));
 }
 
@@ -58,7 +65,7 @@ export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]
   const wanted = [...groupSweepPointsByLock(points)].flatMap(([arm, own]) => {
     const value = sweep.values
       ? (sweep.values[own.length] ?? (sweep.choosesTtl ? nextLongerTtlMs(own) : undefined))
-      : nextRate(own, sweep.first.value);
+      : nextRate(own, sweep);
     return value === undefined ? [] : [{ arm, value, own }];
   });
   if (wanted.length === 0) return undefined;
@@ -68,14 +75,15 @@ export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]
   if (sweep.of !== "rate") return { ...sweep.first, value, arms };
   // Use the job duration at the lowest rate, which includes the least waiting.
   const forJobsMs = roundMsForJobs(due.map(({ own }) => own[0]!));
-  return { value, arms, roundMs: Math.max(shortestRoundMs(value, sweep.roundMs), forJobsMs) };
+  return { value, arms, roundMs: Math.max(shortestRoundMs(value, sweep), forJobsMs) };
 }
 
 /**
  * Doubles the rate while it is sustained, and then bisects. All rates lie on one logarithmic grid, so that different locks and
  * sweeps are measured at the same rates. Example: 250, 500, 1,000 (overloaded), 707, 841 (overloaded), 771.
  */
-function nextRate(points: readonly SweepPoint[], firstRate: number): number | undefined {
+function nextRate(points: readonly SweepPoint[], { first, minJobsPerRound }: PlannedSweep): number | undefined {
+  const firstRate = first.value;
   const { heldPerSecond: held, failedPerSecond: failed } = findSaturationPoint(points);
   const eighths = (rate: number) => Math.round(8 * Math.log2(rate / firstRate));
   const rateAt = (place: number) => Number((firstRate * 2 ** (place / 8)).toPrecision(3));
@@ -85,5 +93,5 @@ function nextRate(points: readonly SweepPoint[], firstRate: number): number | un
   // An overloaded round is slow to drain, so drop straight to a rate below the measured throughput.
   const done = points[0]!.throughputPerMin / 60;
   const lower = rateAt(8 * Math.floor(eighths(Math.min(done, failed / 2)) / 8));
-  return lower >= LOWEST_RATE ? lower : undefined;
+  return lower >= Math.max(LOWEST_RATE, minJobsPerRound / LONGEST_SAMPLING_S) ? lower : undefined;
 }

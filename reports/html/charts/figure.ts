@@ -123,6 +123,20 @@ export function valueAxis(scale: ValueScale, { left, right }: PlotArea): Markup[
   });
 }
 
+/** A limit of `--assert`, in the unit of the chart that draws it. */
+export interface ChartLimit {
+  value: number;
+  label: string;
+}
+
+/** Draws each limit as a dashed line across a chart. The scale must include the limits. */
+export function limitLines(limits: readonly ChartLimit[], scale: ValueScale, { left, right }: PlotArea): Markup[] {
+  return limits.map(({ value, label }) => {
+    const y = scale.at(value);
+    return html`<line class="limit" x1="${left}" x2="${right}" y1="${y}" y2="${y}"/><text class="label" x="${left + 4}" y="${y + 14}">${label}</text>`;
+  });
+}
+
 function tickValues(from: number, to: number, steps: readonly number[]): number[] {
   const values: number[] = [];
   for (let power = Math.floor(Math.log10(from)); power <= Math.ceil(Math.log10(to)); power++) {

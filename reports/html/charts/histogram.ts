@@ -6,6 +6,7 @@ import type { SeriesName } from "../style.ts";
 import {
   areaSwatch,
   type ChartFigure,
+  type ChartLimit,
   type ChartSize,
   chartSvg,
   countAxisScale,
@@ -36,6 +37,7 @@ const TICKS_APART_PX = 52;
 export function latencyHistogram(
   { id, title, note, width = 1040 }: Pick<ChartFigure, "id" | "title" | "note" | "width">,
   all: readonly HistogramSeries[],
+  limits: readonly ChartLimit[] = [],
 ): Markup {
   const series = all.filter(({ latency }) => latency.count > 0);
   const bins = binLatencies(
@@ -55,7 +57,7 @@ export function latencyHistogram(
       label: described[index]!,
       swatch: areaSwatch(`histogram ${name}`),
     })),
-    draw: (size) => draw(size, `${title}. ${described.join("; ")}`, series, bins),
+    draw: (size) => draw(size, `${title}. ${described.join("; ")}`, series, bins, limits),
     table: {
       head: ["Up to", ...series.map(({ label }) => label)],
       rows: bins.edgesMs
@@ -70,10 +72,15 @@ function draw(
   label: string,
   series: readonly HistogramSeries[],
   { edgesMs, shares }: LatencyBins,
+  limits: readonly ChartLimit[],
 ): Markup {
   const plot: PlotArea = { left: 40, right: size.width - 16, top: 20, bottom: HEIGHT - 38 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
-  const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
+  const x = latencyScale([...edgesMs, ...limits.map(({ value }) => value)], {
+    ...plot,
+    bottom: plot.left,
+    top: plot.right,
+  });
   const percent = countAxisScale(100 * Math.max(...shares.flat()), plot, 3);
   const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value}%` })) };
   const xs = edgesMs.map(x.at);
@@ -89,6 +96,11 @@ function draw(
   });
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>`;
   const titles = html`<text class="label" x="0" y="12">Share of calls</text><text class="label" x="${(plot.left + plot.right) / 2}" y="${HEIGHT - 4}" text-anchor="middle">Latency (log scale)</text>`;
+  const marks = limits.map(({ value, label: text }, index) => {
+    const at = x.at(value);
+    const isOnRight = at > (plot.left + plot.right) / 2;
+    return html`<line class="limit" x1="${at}" x2="${at}" y1="${plot.top}" y2="${plot.bottom}"/><text class="label" x="${at + (isOnRight ? -4 : 4)}" y="${plot.top + 12 + 14 * index}" text-anchor="${isOnRight ? "end" : "start"}">${text}</text>`;
+  });
   const middles = xs.slice(1).map((right, bin) => (xs[bin]! + right) / 2);
-  return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}${titles}`, middles);
+  return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${marks}${axis}${ticks}${titles}`, middles);
 }

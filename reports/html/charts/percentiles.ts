@@ -7,9 +7,11 @@ import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
   type ChartFigure,
+  type ChartLimit,
   type ChartSize,
   chartSvg,
   latencyScale,
+  limitLines,
   lineSwatch,
   type PlotArea,
   renderChartFigure,
@@ -29,6 +31,7 @@ const shareNames = ["0", "50%", "90%", "99%", "99.9%", "99.99%", "99.999%", "99.
 export function percentileSpectrum(
   { id, title, width = 1040 }: Pick<ChartFigure, "id" | "title" | "width">,
   all: readonly SpectrumSeries[],
+  limits: readonly ChartLimit[] = [],
 ): Markup {
   const series = all.filter(({ latency }) => latency.count > 0);
   if (series.length === 0) return html``;
@@ -43,7 +46,7 @@ export function percentileSpectrum(
     title,
     width,
     legend: series.map(({ label, series: name }) => ({ label, swatch: lineSwatch(name) })),
-    draw: (size) => draw(size, title, series, curves, reach),
+    draw: (size) => draw(size, title, series, curves, reach, limits),
     table,
   });
 }
@@ -54,14 +57,12 @@ function draw(
   series: readonly SpectrumSeries[],
   curves: readonly CurvePoint[][],
   reach: number,
+  limits: readonly ChartLimit[],
 ): Markup {
   const height = size.compact ? 246 : 316;
   const plot: PlotArea = { left: 62, right: size.width - 14, top: 12, bottom: height - 46 };
   const x = (share: number) => plot.left + (Math.min(rarity(share), reach) / reach) * (plot.right - plot.left);
-  const y = latencyScale(
-    curves.flat().map(({ ms }) => ms),
-    plot,
-  );
+  const y = latencyScale([...curves.flat().map(({ ms }) => ms), ...limits.map(({ value }) => value)], plot);
   const ticks = shares
     .map((share, index) => ({ share, name: shareNames[index] ?? "" }))
     .filter(({ share }) => share === 0 || series.some(({ latency }) => hasEnoughSamples(latency.count, share)));
@@ -69,7 +70,7 @@ function draw(
     (point) => x(point.share),
     (point) => y.at(point.ms),
   ).digits(1);
-  const content = html`${valueAxis(y, plot)}${ticks.map(({ share, name }) => html`<line class="grid" x1="${x(share)}" x2="${x(share)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(share)}" y="${plot.bottom + 18}" text-anchor="${share === 0 ? "start" : "middle"}">${name}</text>`)}<text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">share that is as fast or faster</text><line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>${curves.map((curve, index) => html`<path class="line ${series[index]?.series ?? "s1"}" d="${validatedSvgPathData(path(curve))}"/>`)}`;
+  const content = html`${valueAxis(y, plot)}${limitLines(limits, y, plot)}${ticks.map(({ share, name }) => html`<line class="grid" x1="${x(share)}" x2="${x(share)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(share)}" y="${plot.bottom + 18}" text-anchor="${share === 0 ? "start" : "middle"}">${name}</text>`)}<text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">share that is as fast or faster</text><line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>${curves.map((curve, index) => html`<path class="line ${series[index]?.series ?? "s1"}" d="${validatedSvgPathData(path(curve))}"/>`)}`;
   return chartSvg(size, height, `${title}: ${summary(series)}`, content, [0.5, 0.9, 0.99, 0.999, 1].map(x));
 }
 

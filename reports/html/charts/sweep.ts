@@ -14,9 +14,11 @@ import { formatSweptTick, formatSweptValue, nameSweptOption } from "../../summar
 import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
+  type ChartLimit,
   type ChartSize,
   chartSvg,
   latencyScale,
+  limitLines,
   lineSwatch,
   type PlotArea,
   renderChartFigure,
@@ -41,7 +43,13 @@ interface Mark {
 type Curve = Omit<SweepLine, "points"> & { marks: readonly Mark[] };
 
 /** Plots one metric against the option that `--sweep` varies, with a line for each lock or baseline. */
-export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines: readonly SweepLine[]): Markup {
+export function sweepChart(
+  id: string,
+  of: SweptOption,
+  shown: LoadMetric,
+  lines: readonly SweepLine[],
+  limits: readonly ChartLimit[] = [],
+): Markup {
   const curves = lines
     .map(({ points, ...curve }) => ({ ...curve, marks: points.flatMap((point) => markPoint(point, shown)) }))
     .filter(({ marks }) => marks.length > 0);
@@ -61,7 +69,7 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines
       .filter(Boolean)
       .join(" "),
     legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
-    draw: (size) => draw(size, { of, shown, curves, values }),
+    draw: (size) => draw(size, { of, shown, curves, values, limits }),
     table: {
       head: [nameSweptOption(of), ...curves.map(({ label }) => label)],
       rows: values.map((value) => [formatSweptValue(of, value), ...curves.map((curve) => cell(curve, value))]),
@@ -81,16 +89,18 @@ interface Drawn {
   shown: LoadMetric;
   curves: readonly Curve[];
   values: readonly number[];
+  limits: readonly ChartLimit[];
 }
 
-function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
+function draw(size: ChartSize, { of, shown, curves, values, limits }: Drawn): Markup {
   const height = size.compact ? 246 : 316;
   const plot: PlotArea = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
   // A logarithmic axis has no place for a fault that is turned off, or for a clock that is behind.
   const x = (values[0]! > 0 ? scaleLog() : scaleLinear())
     .domain([values[0]!, values.at(-1)!])
     .range([plot.left + 16, plot.right - 16]);
-  const heights = curves.flatMap(({ marks }) => marks.flatMap(({ figure, range }) => [figure, ...range]));
+  const measured = curves.flatMap(({ marks }) => marks.flatMap(({ figure, range }) => [figure, ...range]));
+  const heights = [...measured, ...limits.map(({ value }) => value)];
   const y = shown.unit === "ms" ? latencyScale(heights, plot) : linearScale(shown, Math.max(...heights), plot);
   const path = line<Mark>(
     ({ value }) => x(value),
@@ -108,7 +118,13 @@ function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
   );
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${nameSweptOption(of)}</text>`;
   const label = `${loadMetricLabel(shown)} against ${nameSweptOption(of)}`;
-  return chartSvg(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
+  return chartSvg(
+    size,
+    height,
+    label,
+    html`${valueAxis(y, plot)}${ticks}${axis}${limitLines(limits, y, plot)}${lines}`,
+    values.map(x),
+  );
 }
 
 /** A linear scale from zero to at least one, the full range of a share or an index. */

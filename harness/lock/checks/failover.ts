@@ -1,0 +1,73 @@
+// Finds the locks that were held when a failover ended their server, and those among them that it lost.
+import type { FaultDetail } from "../../contracts/history.ts";
+import { memoizePerObject } from "../../core/collections.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
+import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
+import { isFailover } from "../plan/failover.ts";
+import { type Anomaly, workerName } from "./checker.ts";
+import type { LockHold } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+
+export const LOST_IN_FAILOVER = "exclusion: lost in a failover";
+
+export interface Failover {
+  window: FaultWindow;
+  /** When the server ended, which is after replication was cut. */
+  serverEndedNs: number;
+  /** The locks that workers held at that moment. */
+  held: LockHold[];
+  lost: LockHold[];
+}
+
+export const listFailovers = memoizePerObject((round: LockRound): Failover[] =>
+  faultWindows(round.index)
+    .filter((window) => isFailover(window, round.plan))
+    .map((window) => {
+      const { loss } = (window.injected?.detail ?? {}) as Partial<FaultDetail>;
+      const serverEndedNs = loss?.atNs ?? window.startNs + Number(window.params.lag ?? 0) * 1e6;
+      const held = round.holds.filter(({ startNs, endNs }) => startNs <= serverEndedNs && serverEndedNs < endNs);
+      const withLostKey = findOwners(loss?.keys ?? [], held, round);
+      const lost = held.filter((hold) => withLostKey.includes(hold) || wasToldOfLoss(hold, round));
+      return { window, serverEndedNs, held, lost };
+    }),
+);
+
+/** Whether a Redis key contains a lock's name, and not just the start of a longer name. */
+const isNamedAfter = (key: string, { key: name }: LockHold): boolean =>
+  key.includes(name) && new RegExp(`${RegExp.escape(name)}(?![0-9])`).test(key);
+
+/** The holds to which lost keys belong. Keys that are not named after any lock are those of the latest grants. */
+function findOwners(keys: readonly string[], held: readonly LockHold[], { holds }: LockRound): LockHold[] {
+  const hasNames = holds.some((hold) => keys.some((key) => isNamedAfter(key, hold)));
+  if (hasNames) return held.filter((hold) => keys.some((key) => isNamedAfter(key, hold)));
+  return keys.length === 0 ? [] : held.slice(-keys.length);
+}
+
+/** Whether the release found no key, although the lease had not ended. */
+function wasToldOfLoss(hold: LockHold, round: LockRound): boolean {
+  const { end } = hold.execution.releases[0] ?? {};
+  return end?.outcome === "not-owner" && round.promiseOf(hold, end.atNs).endNs > end.atNs;
+}
+
+/** A job that ran on without its lock is a violation, whether or not another worker happened to take the lock. */
+export function findLocksLostInFailovers(round: LockRound): Anomaly[] {
+  return listFailovers(round).flatMap(({ window, serverEndedNs, held, lost }) =>
+    lost.map((hold): Anomaly => {
+      const who = workerName(hold.execution);
+      return {
+        tag: LOST_IN_FAILOVER,
+        beganWith: "exclusion: broken assumption",
+        atNs: serverEndedNs,
+        executions: [hold.execution],
+        limit: "lost writes",
+        message: () =>
+          `The failover lost ${lost.length} of ${formatCountWithNoun(held.length, "held lock")}, such as ${hold.key} of ${who}.`,
+        notes: () => [
+          [window.injected, "failover"],
+          [hold.acquire.end, "is not replicated"],
+          [hold.endEvent, "the job ends without its lock"],
+        ],
+      };
+    }),
+  );
+}
