@@ -35,7 +35,8 @@ export const findMissedLimit = ({ assertions = [] }: Pick<SweepPoint, "assertion
   assertions.find(({ state }) => state === "violated") ?? assertions.find(({ state }) => state !== "held");
 
 /**
- * Finds the knee of a rate sweep: the lowest rate at which the backlog grew or a limit was missed, and the highest rate below that.
+ * Finds the knee of a rate sweep: the lowest rate at which the backlog grew or a limit was missed, and the highest
+ * rate below that.
  * If the backlog grew at 400/s but not at 350/s or 450/s, the sustained rate is 350/s: 450/s was luck.
  */
 export function findSaturationPoint(

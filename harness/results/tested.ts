@@ -205,9 +205,16 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
   return {
     command: result.kind,
     subjects: listArms(result),
-    found: keyByClass(result).map((found) => (result.kind === "lock" ? withSize(found, result) : found)),
+    found: result.kind === "lock" ? listLockFindings(result) : keyByClass(result),
     hasTried: (finding) => hadFaults && hadAll && hasAimedFaults(result, finding.subject) && isJudged(result, finding),
   };
+}
+
+/** A missed limit of `--assert` is no finding. It cannot be accepted, because the user can change the limit. */
+function listLockFindings(result: LockResult): IdentifiedFinding[] {
+  return keyByClass(result)
+    .filter(({ property }) => !result.assertions?.some(({ text }) => text === property))
+    .map((found) => withSize(found, result));
 }
 
 /** Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect. */

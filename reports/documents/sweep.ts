@@ -15,7 +15,7 @@ import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
 import { listChartLimits } from "../summary/assertions.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
-import { chooseLoadMetrics, formatLoadMetric, isMetricApplicable, loadMetricLabel } from "../summary/load-figures.ts";
+import { chooseSweepMetrics, formatLoadMetric, isMetricApplicable, loadMetricLabel } from "../summary/load-figures.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
@@ -83,7 +83,7 @@ export function sweepChartSection(
     ...arm,
     series: arm.points[0]?.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : "s-control",
   }));
-  const figures = chooseLoadMetrics(
+  const figures = chooseSweepMetrics(
     lines.flatMap(({ points }) => points),
     isSweptUnderFaults(of),
   );
@@ -100,7 +100,7 @@ export function sweepChartSection(
 }
 
 function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): ReportTable {
-  const figures = chooseLoadMetrics(points, isSweptUnderFaults(of)).filter((figure) =>
+  const figures = chooseSweepMetrics(points, isSweptUnderFaults(of)).filter((figure) =>
     isMetricApplicable(figure, points[0]!),
   );
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);

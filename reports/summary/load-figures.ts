@@ -54,7 +54,7 @@ function percentiles(metric: string, name: string, pick: (figures: ArmFigures) =
   return { p50: of("p50", "p50"), p99: of("p99", "p99"), max: of("max", "max") };
 }
 
-const grant = percentiles("grant", "Wait for the lock", ({ grant }) => grant);
+const grant = percentiles("grant", "Lock wait", ({ grant }) => grant);
 
 const commands = (each: string): LoadMetric => ({
   metric: "commands",
@@ -151,8 +151,6 @@ export const fixedRateJobMetrics = {
     better: "lower",
     read: ({ backlog }) => (backlog?.arrived ? Math.max(0, backlog.grewBy) / backlog.arrived : undefined),
   },
-  acquireP50: { ...acquire.p50, needsLock: true },
-  acquireP99: { ...acquire.p99, needsLock: true },
   grantP50: { ...grant.p50, needsLock: true },
   grantP99: { ...grant.p99, needsLock: true },
   commands: { ...commands("job"), needsLock: true },
@@ -192,6 +190,17 @@ export function chooseLoadMetrics(arms: readonly ArmFigures[], hasFaults = false
         ? faultMetrics
         : fixedRateJobMetrics;
   return Object.values<LoadMetric>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
+}
+
+/** The metrics that a sweep's report shows. If no job waited for its lock, that wait is only the acquire call. */
+export function chooseSweepMetrics(points: readonly ArmFigures[], hasFaults: boolean): LoadMetric[] {
+  const metrics = chooseLoadMetrics(points, hasFaults);
+  if (points.some(({ jobs }) => jobs.skipped > 0)) return metrics;
+  const instead = new Map<LoadMetric, LoadMetric>([
+    [fixedRateJobMetrics.grantP50, { ...acquire.p50, needsLock: true }],
+    [fixedRateJobMetrics.grantP99, { ...acquire.p99, needsLock: true }],
+  ]);
+  return metrics.map((metric) => instead.get(metric) ?? metric);
 }
 
 export const isMetricApplicable = ({ needsLock }: LoadMetric, { role }: Pick<ArmResult, "role">): boolean =>

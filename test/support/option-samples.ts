@@ -36,6 +36,7 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
     call: [["withLock(name, ttlMs, work)", 'withLock("one", ttlMs, work)'], { lock: "examples/lock/lock.ts" }],
     renews: [["true"], { lock: "examples/lock/lock.ts", call: "withLock(name, ttlMs, work)" }],
     check: [["test/fixtures/locks/passing-check.mjs"]],
+    assert: [["acquire.p99<5ms"]],
     ttl: [["30s"]],
     renewEvery: [["2s"], { lock: "simple-redis-mutex" }],
     commandTimeout: [["5s"]],

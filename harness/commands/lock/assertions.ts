@@ -2,11 +2,12 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { type Assertion, countNeededSamples, isWithinLimit } from "../../lock/assertions/assertion.ts";
 import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
+import { isFailover } from "../../lock/checks/failover.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
-import { isFailover } from "../../lock/plan/failover.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { lockMetrics } from "../../results/lock-metrics.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
@@ -52,7 +53,7 @@ const RULES: readonly Rule[] = [
   },
   ({ metric }, { locks }) =>
     (metric.phase === "long use" || metric.name.startsWith("leaks.")) &&
-    locks.some(({ family, isBridged }) => family !== "own" || isBridged) &&
+    locks.some(({ module, isBridged }) => isBuiltInWorkload(module) || isBridged) &&
     "it is measured only for your own lock in JavaScript. Pass one with --lock FILE",
   ({ metric }, { plan }) =>
     metric.phase === "long use" &&
@@ -91,13 +92,17 @@ const RULES: readonly Rule[] = [
     if (assertion.metric.kind !== "latency" || !isFromRounds(assertion, run) || rate === "max") return false;
     if (assertion.metric === lockMetrics.downtime)
       return assertion.percentile !== 100 && "a run has too few failovers for a percentile. Limit downtime.max";
-    const [needed, jobs] = [countNeededSamples(assertion), Math.floor((rate.perMinute * duration) / 60_000)];
-    // Calls in pauses and the bursts after them do not count for every figure, so the advice leaves room.
-    const enoughMs = Math.ceil((duration * needed * (isPerformanceOnly(run.plan) ? 1 : 3)) / jobs / 1_000) * 1_000;
+    // Under the default faults, about two calls in three fall into a pause or the burst after it.
+    const jobsPerCall = assertion.metric === lockMetrics.acquireOutsideFaults && !isPerformanceOnly(run.plan) ? 3 : 1;
+    const [needed, jobs] = [
+      jobsPerCall * countNeededSamples(assertion),
+      Math.floor((rate.perMinute * duration) / 60_000),
+    ];
+    const enoughMs = Math.ceil((60 * needed) / rate.perMinute) * 1_000;
     return (
       sweep?.of !== "rate" &&
       jobs < needed &&
-      `it needs ${needed} calls, and this run has ${jobs} jobs. Use --duration ${formatDurationMs(enoughMs)}`
+      `it needs ${needed} jobs, and this run has ${jobs}. Use --duration ${formatDurationMs(enoughMs)}`
     );
   },
 ];

@@ -4,6 +4,7 @@ import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { formatDuration, formatRunFolderPath, plural } from "../../../reports/format.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { collectGarbage } from "../../core/garbage.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
@@ -143,6 +144,9 @@ class LongRealRun {
       await rig.play(plan, folder.path);
       const isCutShort = rig.signal.aborted;
       const memory = isCutShort ? undefined : await rig.readMemory();
+      // The previous part's history is garbage by now. Collecting it here keeps two histories from adding up.
+      collectGarbage();
+      const holdfastRssBytes = isCutShort ? undefined : process.memoryUsage.rss();
       const header = { runId: run.folder.id, startedAt: run.startedAt.toISOString(), startedAtMonotonicNs };
       await storeHistory(folder.path, header);
       const history = await readStoredHistory(folder.path);
@@ -161,7 +165,7 @@ class LongRealRun {
       totals.add(result, {
         isShown,
         loadMs: isCutShort ? loadMs : undefined,
-        holdfastRssBytes: isCutShort ? undefined : process.memoryUsage.rss(),
+        holdfastRssBytes,
         memory,
       });
       if (isFailure) this.noteFailure(result, isShown ? undefined : folder);

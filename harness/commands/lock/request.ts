@@ -38,7 +38,7 @@ import {
   rejectConflictingOptions,
 } from "../../lock/options.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
-import { fitFailoversToRun } from "../../lock/plan/failover.ts";
+import { chooseFailoverDefaults, fitFailoversToRun } from "../../lock/plan/failover.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
@@ -170,6 +170,7 @@ function completeLockOptions(
 ): { options: LockOptions; adjustments: string[] } {
   const basic = withOptionDefaults(lockOptionTable, given, {
     ...choosePauseDefaults(given.values),
+    ...chooseFailoverDefaults(given.values),
     ...chooseFixedKeyDefaults(given),
     ...chooseSweepDefaults(given.values, given.origins),
   });

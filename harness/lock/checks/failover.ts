@@ -1,14 +1,23 @@
 // Finds the locks that were held when a failover ended their server, and those among them that it lost.
+import type { PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
-import { isFailover } from "../plan/failover.ts";
 import { type Anomaly, workerName } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
 export const LOST_IN_FAILOVER = "exclusion: lost in a failover";
+
+export const FAILOVER = "redis-failover";
+/** Redlock has no replicas. Its counterpart of a failover is the loss of a minority of its servers. */
+export const MINORITY_LOSS = "redis-kill";
+
+/** Whether a fault is a failover, or on Redlock's servers, the loss of some of them. */
+export const isFailover = ({ name }: Pick<PlannedFault, "name">, { topology }: Pick<LockPlan, "topology">): boolean =>
+  name === (topology === "redlock" ? MINORITY_LOSS : FAILOVER);
 
 export interface Failover {
   window: FaultWindow;

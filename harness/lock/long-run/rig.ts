@@ -127,10 +127,10 @@ export class LongRunRig {
   }
 }
 
-/** Servers with replicas get their first roles back after each round, which a connected client would take for a fault. */
+/** Replicated servers get their first roles back after each round, which a client would take for a fault. */
 const hasReplicas = ({ topology }: LockPlan): boolean => ["replicated", "sentinel", "cluster"].includes(topology);
 
-/** The database of a queue that shares the lock's server, so that it can be emptied without touching the lock's keys. */
+/** The database of a queue on the lock's server, so that it can be emptied without touching the lock's keys. */
 const QUEUE_DB = 1;
 
 /**

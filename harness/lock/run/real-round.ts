@@ -62,7 +62,8 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
       signal,
       onPhase,
       startNs,
-      trace: plan.trace ? armRoundTrace(servers, startNs) : undefined,
+      // A baseline sends no lock commands, and no check reads its trace.
+      trace: plan.trace && arm.role === "lock" ? armRoundTrace(servers, startNs) : undefined,
       readCounters: hasOnlyWorkloadCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
       watchProcessors: round.faults.length === 0 ? watchCpuUtilization : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network, listKeys },

@@ -91,7 +91,7 @@ export interface ConnectedProcess extends ProcessHandle {
   readonly channel: RpcChannel<LockWorker, OrchestratorFunctions>;
   /** Called when the lock gives an answer that its contract does not allow. */
   onBreach: (breach: WorkerModuleError) => void;
-  /** Called when the process ends. Unlike a handler of `exited`, it can be replaced, so that earlier rounds are freed. */
+  /** Called when the process ends. Unlike a handler of `exited`, it can be replaced, which frees earlier rounds. */
   onExit: (exit: WorkerExit) => void;
   /** The process's memory after a garbage collection. */
   readMemory(): Promise<NodeJS.MemoryUsage>;

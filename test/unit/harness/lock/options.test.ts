@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { optionSourceFromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { countLongRunParts, lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
+import { lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
 
 const check = (flags: Readonly<Record<string, readonly string[]>>) => {
   const { values, origins } = resolveOptions(lockOptions, [optionSourceFromFlags(flags)]);
@@ -26,7 +26,6 @@ test.each([
   [{ commandTimeout: ["15s"] }, "--command-timeout 15s is not shorter than the TTL of 15s"],
   [{ duration: ["1s"], rounds: ["10"] }, "The shortest --duration for them is 2s."],
   [{ duration: ["140h"], rate: ["max"] }, ""],
-  [{ duration: ["72h"] }, /more jobs than fit in Node's heap\. Use at most \d+ min/],
   [{ rate: ["max"], faults: ["article"] }, "--rate max measures only performance, without faults"],
   [{ rate: ["max"], keys: ["3"] }, ""],
   [{ hold: ["2ms"] }, "--hold applies only to workers that compete for keys: add --rate max --keys 1"],
@@ -74,15 +73,4 @@ test("compatible lock options are accepted", () => {
   check({ queue: ["bullmq"] });
   check({ redis: ["redis://h"], allowFaultsOnExternal: ["true"] });
   check({ duration: ["20m"] });
-});
-
-test("a long simulation is split into parts, unless --rounds is set", () => {
-  const partsOf = (duration: string) =>
-    countLongRunParts(
-      resolveOptions(lockOptions, [optionSourceFromFlags({ virtual: ["true"], duration: [duration] })]).values,
-      false,
-    );
-  expect(["30m", "1h", "72h"].map(partsOf)).toEqual([1, 24, 1_728]);
-  expect(() => check({ virtual: ["true"], duration: ["72h"] })).not.toThrow();
-  expect(() => check({ virtual: ["true"], duration: ["72h"], rounds: ["3"] })).toThrow("without --rounds");
 });

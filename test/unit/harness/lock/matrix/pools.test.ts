@@ -29,8 +29,9 @@ function pool() {
     body(): ConnectedProcess {
       lastPid += 1;
       const pid = lastPid;
-      const exited = new Promise<never>((resolve) => deaths.set(pid, resolve as () => void));
-      return { pid, exited, signal: () => killed.push(pid) } as unknown as ConnectedProcess;
+      const child = { pid, signal: () => killed.push(pid) } as unknown as ConnectedProcess;
+      deaths.set(pid, () => child.onExit({ code: 1, signal: undefined, stderr: "" }));
+      return child;
     },
   };
 }
@@ -45,12 +46,11 @@ describe("the worker process pool", () => {
     expect(start("/a.js").reused).toBeUndefined();
   });
 
-  test("the worker process pool does not reuse a process that died while idle", async () => {
+  test("the worker process pool does not reuse a process that died while idle", () => {
     const { start, body, deaths } = pool();
     const own = body();
     start("/a.js").recycle?.(own);
     deaths.get(own.pid!)?.();
-    await own.exited;
     expect(start("/a.js").reused).toBeUndefined();
   });
 

@@ -22,7 +22,9 @@ function slowProcess() {
     calls.push(name);
     if (name === "load") await loading;
   };
-  return { ...control, process: { exited, channel: { call }, signal() {} } as unknown as ConnectedProcess };
+  const process = { exited, channel: { call }, signal() {} } as unknown as ConnectedProcess;
+  void exited.then((exit) => process.onExit(exit));
+  return { ...control, process };
 }
 
 test("a worker that is still starting when its round ends does no work in a later round", async () => {

@@ -25,7 +25,8 @@ const planned: PlannedSweep = {
   of: "rate",
   values: undefined,
   roundMs: 200,
-  first: { value: 50, arms: ["slow"], roundMs: shortestRoundMs(50, 200) },
+  minJobsPerRound: 0,
+  first: { value: 50, arms: ["slow"], roundMs: shortestRoundMs(50, { roundMs: 200, minJobsPerRound: 0 }) },
   planOf({ value, roundMs }) {
     const arrivals = Array.from({ length: Math.floor((value * roundMs) / 1_000) }, (_, index) => ({
       job: `j${index}`,
