@@ -1,4 +1,4 @@
-import { closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
+import { closeSync, existsSync, fsyncSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
@@ -240,7 +240,8 @@ async function merge(files: readonly string[], { to, header }: { to: string; hea
     }
     await write.flush();
     await out.write(headerLine(header, events), 0);
-    await out.sync();
+    // The file handles of Yarn's Plug'n'Play have no `sync`.
+    fsyncSync(out.fd);
   } finally {
     await out.close();
   }
