@@ -14,6 +14,7 @@ import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, GITIGNORE_FILE, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import { commandPid } from "../sandbox/current.ts";
+import { trapOutsidePorts } from "../sandbox/traps.ts";
 import type { CommandIo } from "./io.ts";
 import {
   type NamedReporter,
@@ -22,6 +23,7 @@ import {
   runReporters,
   updateLiveHtmlReport,
 } from "./reporters.ts";
+import { judgeRefusals } from "./sandboxed/judge-refusals.ts";
 import { warnOfExamples } from "./templates/recognize.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
 import { type HoldfastVersionInfo, readHoldfastVersionInfo, readTestedCodeRevision } from "./version.ts";
@@ -74,10 +76,14 @@ export async function recordRun<Kind extends Result["kind"]>(
   work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
 ): Promise<RecordedRun<ResultOf<Kind>>> {
   registerEnvFileSecrets(options.io.cwd, [options.request.argv.join(" ")]);
+  // A lock has no ports of its own. A service sets the traps once it has started.
+  if (options.kind === "lock") await trapOutsidePorts();
   const run = new Run(options);
   try {
     const judged = await work(run).catch((error: unknown) => run.resultAfter(error));
-    const result = applyAcceptedFindings(warnOfExamples(judged, options.io.cwd), options.request.accepted ?? []);
+    const { cwd } = options.io;
+    const accepted = applyAcceptedFindings(warnOfExamples(judged, cwd), options.request.accepted ?? []);
+    const result = judgeRefusals(accepted, run.folder.path, cwd);
     run.store(result);
     return { result: redactSecretsIn(result), folder: run.folder, error: run.error };
   } finally {

@@ -142,12 +142,12 @@ export function findErrorLocation(error: unknown, path: string): string | undefi
   return file === path ? inModule : `${file}:${line}`;
 }
 
-/** The frames of a stack outside Node and Holdfast, the innermost first. */
+/** The frames of a stack outside Node, Holdfast and the sandbox's guard, the innermost first. */
 export function listUserStackFrames(stack: string): { file: string; line: string }[] {
   const frames = [...stack.matchAll(/^\s+at (?:.*?\(|async )?((?:file:\/\/)?\/.*):(\d+):\d+\)?$/gm)];
   return frames
     .map(([, file = "", line = ""]) => ({ file: file.startsWith("file:") ? fileURLToPath(file) : file, line }))
-    .filter(({ file }) => !file.startsWith(resolveDistFile("")));
+    .filter(({ file }) => !file.startsWith(resolveDistFile("")) && !file.endsWith("/.guard.cjs"));
 }
 
 function runSyntaxCheck(path: string): string {

@@ -15,6 +15,8 @@ export interface SandboxSettings {
   whyGuarded: string | undefined;
   /** The endpoints (`host:port`) and socket paths that the user named. */
   allowed: readonly string[];
+  /** The ports on which the machine had a server when a private network was made. */
+  outsidePorts: readonly number[];
   /** The real paths that may be changed. */
   writable: readonly string[];
   /** The real paths that must not be changed, even inside a writable folder. */
@@ -41,6 +43,9 @@ export const SANDBOX_FILES = {
   refusals: ".refusals",
   layers: ".layers",
 } as const;
+
+/** The text of a port's file if the run listens there only to record refused clients. */
+export const REFUSED_PORT = "refused";
 
 /** The global property in which the guard, which every Node process of a sandbox preloads, leaves the settings. */
 export const SETTINGS_PROPERTY = Symbol.for("holdfast.sandbox");

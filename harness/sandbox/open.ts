@@ -14,6 +14,9 @@ import { addGuardOption } from "./guard/processes.ts";
 import { isOnDisk, writeMountScript } from "./mounts.ts";
 import { findNamespaceLauncher, isMachineRoot, type NamespaceLauncher } from "./namespaces.ts";
 import { writeNetworkScript } from "./private-network.ts";
+import { fileOfRecord } from "./record.ts";
+import { SENDMAIL_REFUSALS_VARIABLE } from "./sendmail.ts";
+import { listListeningPorts } from "./traps.ts";
 
 /** What the code in a sandbox may reach. All paths are absolute. */
 export interface SandboxPolicy {
@@ -66,6 +69,7 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
     files: hasNamespaces ? "layered" : "guarded",
     whyGuarded: hasNamespaces ? undefined : launcher,
     allowed: policy.allowed.map((target) => (target.startsWith("/") ? resolveLinks(target) : target)),
+    outsidePorts: isPrivate && hasNamespaces ? listListeningPorts() : [],
     writable: resolveAll([
       folder,
       persistentCacheFolder(),
@@ -102,6 +106,7 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
       ...process.env,
       PWD: process.cwd(),
       TMPDIR: folder,
+      [SENDMAIL_REFUSALS_VARIABLE]: fileOfRecord(settings),
       NODE_OPTIONS: addGuardOption(folder, process.env.NODE_OPTIONS),
       // npm would write its log to the home folder, and ask the registry for updates.
       npm_config_logs_dir: folder,

@@ -12,8 +12,8 @@ interface OutsideOptions {
   child: ChildProcess;
   supervisor: Supervisor;
   io: CommandIo;
-  /** Receives the reason of the verdict, before the reports are printed. */
-  beforeReport(reason: string): void;
+  /** Receives the result, before its reports are printed. */
+  beforeReport(result: Result): void;
 }
 
 export function listOutsideTasks({
@@ -41,7 +41,7 @@ export function listOutsideTasks({
     notifyRunBegin: async (begin: RunBegin, order: ReportOrder) =>
       (await import("../reporters.ts")).notifyRunBegin(begin, reporting(order)),
     async runReporters(result: Result, order: ReportOrder) {
-      beforeReport(result.status === "passed" ? "" : result.statusReason);
+      beforeReport(result);
       const { runReporters } = await import("../reporters.ts");
       // A reporter whose promise never settles is noticed only if nothing else keeps this process alive.
       const handles = [child, child.channel];

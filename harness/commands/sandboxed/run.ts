@@ -7,10 +7,12 @@ import { HarnessError, messageOf, UnavailableError } from "../../core/errors.ts"
 import { exportRegisteredSecrets, importRegisteredSecrets } from "../../core/secrets.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { type Supervisor, startSupervisor } from "../../core/supervisor/parent.ts";
-import { explainRefusals, inferRefusals, readRefusals } from "../../sandbox/explain.ts";
+import type { Result } from "../../results/result-schema.ts";
+import { explainRefusals, inferRefusedConnections, inferRefusedWrites } from "../../sandbox/explain.ts";
 import { reach } from "../../sandbox/forwarded-ports.ts";
 import { type OpenSandbox, openSandbox, type SandboxPolicy } from "../../sandbox/open.ts";
 import { CANNOT_ISOLATE } from "../../sandbox/programs.ts";
+import { readRefusals } from "../../sandbox/record.ts";
 import type { CommandIo } from "../io.ts";
 import type { InsideApi, OutsideApi } from "./messages.ts";
 import { listOutsideTasks } from "./outside-tasks.ts";
@@ -71,11 +73,21 @@ async function serve(
   const told = new Set<string>();
   /** Explains the refusals that have not been explained yet. @param output may quote the errors of the user's programs */
   function explain(output: string): string[] {
-    const refusals = [...readRefusals(settings), ...inferRefusals(output, cwd, settings)];
+    const refusals = [
+      ...readRefusals(settings),
+      ...inferRefusedWrites(output, settings),
+      ...inferRefusedConnections(output, cwd, settings),
+    ];
     return explainRefusals(refusals, cwd, settings).filter((line) => !told.has(line) && told.add(line));
   }
   const tell = (output: string) => explain(output).forEach((line) => void progress.note(line));
-  const tasks = listOutsideTasks({ child, supervisor, io, beforeReport: tell });
+  let isReported = false;
+  function beforeReport({ status, statusReason }: Result): void {
+    isReported = true;
+    // An UNKNOWN that a refusal has caused names it already.
+    if (status !== "passed" && !statusReason.includes("the sandbox blocked")) tell(statusReason);
+  }
+  const tasks = listOutsideTasks({ child, supervisor, io, beforeReport });
 
   const ended = new Promise<Error>((resolve) => port.onClose(resolve));
   const channel = new RpcChannel<InsideApi, OutsideApi>(port, {
@@ -105,7 +117,7 @@ async function serve(
     const facts = { cwd, argv, colour, width, isTerminal };
     const secrets = exportRegisteredSecrets();
     const value = await channel.call("run", { task, io: facts, secrets, forwarded, outputFiles });
-    tell("");
+    if (!isReported) tell("");
     return value;
   } catch (error) {
     if (signal.aborted) throw messageOf(error) === messageOf(signal.reason) ? signal.reason : error;

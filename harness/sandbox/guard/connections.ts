@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { normalizeHostPort } from "../../core/host-names.ts";
 import { type ConnectDestination, interceptConnect } from "../../core/intercept-connect.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { SANDBOX_FILES, type SandboxSettings } from "../current.ts";
+import { REFUSED_PORT, SANDBOX_FILES, type SandboxSettings } from "../current.ts";
 import type { ProtectedServers } from "../refusal.ts";
 import type { ServerKind } from "../servers/addresses.ts";
 import { isWithin, resolveLinks } from "./files.ts";
@@ -17,6 +17,7 @@ const CLIENTS: Readonly<Record<ServerKind, RegExp>> = {
   postgres: /\/node_modules\/(pg|postgres)\//,
 };
 const USUAL_PORTS: Readonly<Record<string, ServerKind>> = { 5432: "postgres", 6379: "redis" };
+const STUB_ADDRESSES = /^(127|11)\.78\./;
 const UNREACHABLE = /^(ECONNREFUSED|ENETUNREACH|EHOSTUNREACH|EAI_AGAIN|ENOTFOUND|ENOTSOCK|EADDRNOTAVAIL)$/;
 
 const readEndpoint = ({ host, port, path }: ConnectDestination): string =>
@@ -40,7 +41,9 @@ export function guardConnections(settings: SandboxSettings): void {
     if (!destination.path && !(Number(destination.port) > 0)) return undefined;
     const target = readEndpoint(destination);
     if (allowed.includes(target) || isWithin(target, folder)) return undefined;
-    const bound = target.startsWith("localhost:") ? read(SANDBOX_FILES.ports, String(destination.port)) : undefined;
+    const isLocal = target.startsWith("localhost:");
+    const noted = isLocal ? read(SANDBOX_FILES.ports, String(destination.port)) : undefined;
+    const bound = noted === REFUSED_PORT ? undefined : noted;
     // `localhost` also resolves to ::1, where the same port may belong to one of the user's servers.
     if (network !== "private" && bound === "127.0.0.1" && !net.isIPv4(String(destination.host)))
       return { to: { host: bound, family: undefined } };
@@ -51,9 +54,12 @@ export function guardConnections(settings: SandboxSettings): void {
     const record = () => recordRefusal({ action: "connect", target, server }, callers, settings);
     // A network namespace cannot refuse a socket that has a path, and `sockets.ts` may not have found it.
     const isOutsideSocket = target.startsWith("/") && realFs.existsSync(target) && !isBoundInNamespace(target);
-    if (network === "private" && !isOutsideSocket)
-      socket.once(errorMonitor as never, ({ code = "" }: NodeJS.ErrnoException) => UNREACHABLE.test(code) && record());
-    else if (network !== "host" || server)
+    if (network === "private" && !isOutsideSocket && noted !== REFUSED_PORT) {
+      const onError = ({ code = "" }: NodeJS.ErrnoException) => UNREACHABLE.test(code) && record();
+      // A program in another language has bound this port. Earlier attempts, while it was starting, were no refusals.
+      if (isLocal) socket.once("connect", () => notePort(folder, Number(destination.port), socket.remoteAddress ?? ""));
+      socket.once(errorMonitor as never, onError);
+    } else if (network !== "host" || server)
       return { refuse: () => Object.assign(new Error(record()), { code: "ECONNREFUSED", syscall: "connect" }) };
     return undefined;
   });
@@ -69,6 +75,14 @@ function isBoundInNamespace(path: string): boolean {
   );
 }
 
+/** The folder is gone if the run has just ended. */
+const note = (file: string, text: string): void => tryOr(() => realFs.writeFileSync(file, text), undefined);
+
+/** The stubs listen on well-known ports of an address of their own. Those ports of localhost are still refused. */
+function notePort(folder: string, port: number, address: string): void {
+  if (!STUB_ADDRESSES.test(address)) note(join(folder, SANDBOX_FILES.ports, String(port)), address);
+}
+
 /** Notes each port and socket that a process binds. What the run can bind is not one of the user's servers. */
 function registerListeners(folder: string): void {
   const listen = Reflect.get(net.Server.prototype, "_listen2");
@@ -78,12 +92,8 @@ function registerListeners(folder: string): void {
     Reflect.apply(listen, this, args);
     const bound = isReal ? this.address() : null;
     if (!bound || !this.listening) return;
-    const [file, text] =
-      typeof bound === "string"
-        ? [join(folder, SANDBOX_FILES.servers, encodeURIComponent(readEndpoint({ path: bound }))), ""]
-        : [join(folder, SANDBOX_FILES.ports, String(bound.port)), bound.address];
-    // The folder is gone if the run has just ended.
-    tryOr(() => realFs.writeFileSync(file, text), undefined);
+    if (typeof bound !== "string") return notePort(folder, bound.port, bound.address);
+    note(join(folder, SANDBOX_FILES.servers, encodeURIComponent(readEndpoint({ path: bound }))), "");
   });
 }
 

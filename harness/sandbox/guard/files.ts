@@ -4,7 +4,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { tryOr } from "../../core/try-or.ts";
 import type { SandboxSettings } from "../current.ts";
-import { listCallers, realFs, recordRefusal } from "./report.ts";
+import { isOwnCall, listCallers, realFs, recordRefusal } from "./report.ts";
 import { guardSqlite } from "./sqlite.ts";
 
 /** The functions that change files, with the positions of the paths that they change. */
@@ -41,8 +41,9 @@ const HOLDS_NO_DATA = [
   /^\/dev\/shm\/holdfast-/,
   // Compilers and test runners need their caches, and can make them again.
   /\/node_modules\/\.(cache|vite|vite-temp)(\/|$)/,
+  /\/__pycache__(\/|$)/,
 ];
-const holdsNoData = (path: string): boolean => HOLDS_NO_DATA.some((pattern) => pattern.test(path));
+export const holdsNoData = (path: string): boolean => HOLDS_NO_DATA.some((pattern) => pattern.test(path));
 const { O_WRONLY, O_RDWR, O_CREAT, O_TRUNC } = fs.constants;
 
 export const isWithin = (path: string, folder: string): boolean =>
@@ -71,6 +72,59 @@ const opensForWriting = (flags: unknown): boolean =>
 function readPath(given: unknown): string | undefined {
   if (given instanceof URL) return fileURLToPath(given);
   return typeof given === "string" || Buffer.isBuffer(given) ? resolve(String(given)) : undefined;
+}
+
+/** The errors of a read-only mount, and of an overlay that cannot copy another user's file. */
+const REFUSED_BY_MOUNT = /^(EROFS|EOVERFLOW)$/;
+
+/** With namespaces, the kernel refuses the writes. This records them, in case the program swallows the error. */
+export function recordRefusedWrites(settings: SandboxSettings): void {
+  function record(error: unknown, name: string, args: readonly unknown[]): void {
+    if (!REFUSED_BY_MOUNT.test(String(Object(error).code))) return;
+    const callers = listCallers();
+    const paths = CHANGED_PATHS[name]!.flatMap((position) => readPath(args[position]) ?? []).map(resolveLinks);
+    const target = paths.findLast((path) => !isWritable(path, settings));
+    if (target && !isOwnCall(callers, settings)) recordRefusal({ action: "write", target }, callers, settings);
+  }
+  function wrap(
+    owner: object,
+    key: string,
+    call: (run: (args: unknown[]) => unknown, args: unknown[]) => unknown,
+  ): void {
+    const real: unknown = Reflect.get(owner, key);
+    if (typeof real !== "function") return;
+    const apply = (_: unknown, self: unknown, args: unknown[]) =>
+      // Most calls of `open` only read.
+      key.startsWith("open") && !opensForWriting(args[1])
+        ? Reflect.apply(real, self, args)
+        : call((given) => Reflect.apply(real, self, given), args);
+    Reflect.set(owner, key, new Proxy(real, { apply }));
+  }
+  for (const name of Object.keys(CHANGED_PATHS)) {
+    const rethrow = (error: unknown, args: unknown[]): never => {
+      record(error, name, args);
+      throw error;
+    };
+    wrap(fs.promises, name, (run, args) => (run(args) as Promise<unknown>).catch((error) => rethrow(error, args)));
+    wrap(fs, `${name}Sync`, (run, args) => {
+      try {
+        return run(args);
+      } catch (error) {
+        return rethrow(error, args);
+      }
+    });
+    wrap(fs, name, (run, args) => {
+      const done = args.at(-1);
+      if (typeof done !== "function") return run(args);
+      return run([
+        ...args.slice(0, -1),
+        (...results: unknown[]) => {
+          record(results[0], name, args);
+          done(...results);
+        },
+      ]);
+    });
+  }
 }
 
 export function guardFiles(settings: SandboxSettings): void {

@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { SANDBOX_FILES, type SandboxSettings, SETTINGS_PROPERTY } from "../current.ts";
 import { guardConnections } from "./connections.ts";
-import { guardFiles } from "./files.ts";
+import { guardFiles, recordRefusedWrites } from "./files.ts";
 import { guardProcesses } from "./processes.ts";
 
 const settings: SandboxSettings = JSON.parse(readFileSync(join(__dirname, SANDBOX_FILES.settings), "utf8"));
@@ -13,4 +13,5 @@ Object.defineProperty(globalThis, SETTINGS_PROPERTY, { value: settings });
 guardConnections(settings);
 guardProcesses(settings);
 if (settings.files === "guarded") guardFiles(settings);
+else recordRefusedWrites(settings);
 syncBuiltinESMExports();

@@ -3,7 +3,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { currentSandbox, SANDBOX_FILES } from "../current.ts";
-import { readRefusals, shortenPath } from "../explain.ts";
+import { shortenPath } from "../explain.ts";
+import { readRefusals } from "../record.ts";
 import type { ProtectedServers, Refusal } from "../refusal.ts";
 import type { ServerKind } from "./addresses.ts";
 import { SERVER_DISPLAY_NAMES, type UserServerAddress, userServerAccessError } from "./own-servers.ts";

@@ -7,9 +7,11 @@ import { delimiter, join } from "node:path";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
-import { isInPrivateNetwork } from "../../sandbox/current.ts";
+import { currentSandbox, isInPrivateNetwork } from "../../sandbox/current.ts";
 import { STUB_ADDRESS } from "../../sandbox/private-network.ts";
+import { appendRefusal, fileOfRecord, ignoreRefusals, isOfRunsServer, readRecord } from "../../sandbox/record.ts";
 import { SENDMAIL_REFUSALS_VARIABLE, SENDMAIL_SCRIPT } from "../../sandbox/sendmail.ts";
+import { markPortRefused, trapOutsidePorts } from "../../sandbox/traps.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
 import { LOOPBACK, relay, type TcpListenerGroup } from "../host/ports.ts";
@@ -53,6 +55,12 @@ const NO_PROXY = "localhost,127.0.0.1,::1";
 
 const readHost = (place: string): string => place.split(":", 1)[0]!;
 
+/** The names by which `ignore` can refer to a refused connection: its address, its host, or its kind of store. */
+const listRefusalNames = (target: string): string[] =>
+  [target, target.replace(/^localhost:/, `${LOOPBACK}:`)]
+    .flatMap((address) => [address, readHost(address)])
+    .concat(UNSEEN_STORES[Number(target.split(":").at(-1))] ?? []);
+
 export class StubRouter {
   private readonly options: StubRouterOptions;
   private readonly stubAddresses: string[];
@@ -60,6 +68,7 @@ export class StubRouter {
   private readonly stubPorts = new Map<string, number>();
   private readonly refusalsFile: string;
   private readonly lookupsFile: string;
+  private readonly earlierRefusals: number;
   private readonly servedAddresses = new Set<string>();
   private readonly sendmail: string;
   private nameServer: { close(): void } | undefined;
@@ -68,8 +77,11 @@ export class StubRouter {
     this.options = options;
     this.stubAddresses = options.stubs.listHosts();
     this.tls = terminateTls(this.stubAddresses.map(readHost), options.stubs.hasDefaults);
-    this.refusalsFile = join(options.folder, "refusals");
-    writeFileSync(this.refusalsFile, "");
+    const sandbox = currentSandbox();
+    // With --no-sandbox, the stubs still refuse what they cannot serve.
+    this.refusalsFile = sandbox ? fileOfRecord(sandbox) : join(options.folder, "refusals");
+    this.earlierRefusals = readRecord(this.refusalsFile).length;
+    ignoreRefusals(({ target }) => listRefusalNames(target).some((name) => options.stubs.isIgnored(name)));
     this.lookupsFile = join(options.folder, "lookups");
     writeFileSync(this.lookupsFile, "");
     this.sendmail = join(options.folder, "sendmail");
@@ -95,7 +107,11 @@ export class StubRouter {
 
   /** Serves the default stubs on their standard ports in a private network, except for ports that the service itself has taken. */
   async serveKnownPorts(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
-    if (!this.nameServer || this.servedAddresses.has(address)) return;
+    if (this.nameServer && !this.servedAddresses.has(address)) await this.serveDefaultStubs(address, findSender);
+    if (address === LOOPBACK && !this.options.isNodeOnly) await trapOutsidePorts();
+  }
+
+  private async serveDefaultStubs(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
     this.servedAddresses.add(address);
     const serve = (numbers: readonly number[], onSocket: (socket: Socket) => void) =>
       Promise.allSettled(numbers.map((port) => this.options.ports.listen(onSocket, port, address)));
@@ -103,17 +119,26 @@ export class StubRouter {
       await serve(WEB_PORTS, (socket) => this.accept(socket, findSender(socket), ANY_WEB_HOST));
     await serve(MAIL_PORTS, (socket) => this.accept(socket, findSender(socket), ANY_MAIL_HOST));
     await serve(TLS_MAIL_PORTS, (socket) => this.accept(this.decrypt(socket), findSender(socket), ANY_MAIL_HOST));
-    await serve(Object.keys(UNSEEN_STORES).map(Number), (socket) => this.refuse(socket, `:${socket.localPort}`));
+    const stores = Object.keys(UNSEEN_STORES).map(Number);
+    const host = address === LOOPBACK ? "localhost" : "an outside host";
+    const bound = await serve(stores, (socket) => this.refuse(socket, `${host}:${socket.localPort}`));
+    for (const [at, port] of stores.entries())
+      if (address === LOOPBACK && bound[at]!.status === "fulfilled") markPortRefused(port);
   }
 
   private refuse(socket: Socket, address: string): void {
-    appendFileSync(this.refusalsFile, `${address}\n`);
+    appendRefusal(this.refusalsFile, { action: "connect", target: address });
     socket.destroy();
   }
 
-  /** The `HOST:PORT` of each connection so far that not even a default stub could serve. A part that is not known is empty. */
+  /** The `HOST:PORT` of each connection so far that not even a default stub could serve, unless it is ignored. A part that is not known is empty. */
   listRefusals(): string[] {
-    return readFileSync(this.refusalsFile, "utf8").split("\n").filter(Boolean);
+    return readRecord(this.refusalsFile)
+      .slice(this.earlierRefusals)
+      .filter(({ action, target }) => action === "mail" || (action === "connect" && !target.startsWith("/")))
+      .filter((refusal) => !isOfRunsServer(refusal))
+      .map(({ target }) => target)
+      .filter((target) => !listRefusalNames(target).some((name) => this.options.stubs.isIgnored(name)));
   }
 
   /** The outside hosts whose address the service has looked up so far, in order. */
@@ -163,7 +188,6 @@ export class StubRouter {
       ? {
           web: await redirect(ANY_WEB_HOST),
           mail: await redirect(ANY_MAIL_HOST),
-          refusalsFile: this.refusalsFile,
           lookupsFile: this.lookupsFile,
           isPrivate: isInPrivateNetwork(),
           sendmail: this.sendmail,

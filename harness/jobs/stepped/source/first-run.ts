@@ -63,13 +63,9 @@ function explainRefusal(address: string): string {
  * Explains the first refused connection that matters: one to a store, or any since the job began.
  * @param beforeJob how many connections had been refused by then
  */
-export function explainRefusals(
-  { outside, player }: Deployment,
-  beforeJob = Number.POSITIVE_INFINITY,
-): string | undefined {
+export function explainRefusals({ outside }: Deployment, beforeJob = Number.POSITIVE_INFINITY): string | undefined {
   const refusal = outside.listRefusals().find((address, index) => {
-    const { host, port } = splitAddress(address);
-    if ([address, host, UNSEEN_STORES[port] ?? ""].some((name) => player.stubs.isIgnored(name))) return false;
+    const { port } = splitAddress(address);
     return index >= beforeJob || port in UNSEEN_STORES || port in OWN_STORES;
   });
   return refusal && explainRefusal(refusal);

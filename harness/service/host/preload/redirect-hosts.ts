@@ -1,7 +1,6 @@
 // Redirects Node's sockets to the stubs, because Node's HTTP clients ignore the proxy variables by default.
 
 import dns from "node:dns";
-import { errorMonitor } from "node:events";
 import { appendFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
@@ -14,8 +13,6 @@ import { MAIL_PORTS, OWN_STORES, TLS_MAIL_PORTS, UNSEEN_STORES } from "../../pro
 import type { DefaultRedirects, HostRedirect } from "./settings.ts";
 
 type DnsCallback = (error: null, ...results: unknown[]) => void;
-
-const CONNECT_ERROR = /^(ECONNREFUSED|ENETUNREACH|EHOSTUNREACH)$/;
 
 const isOutside = (host: string): boolean => !LOOPBACK_HOST.test(host) && host !== hostname();
 
@@ -66,13 +63,6 @@ export function redirectHosts(redirects: readonly HostRedirect[], defaults?: Def
     );
     if (redirect)
       return { to: { host: "127.0.0.1", port: socket instanceof TLSSocket ? redirect.tlsPort : redirect.plainPort } };
-    if (!defaults) return undefined;
-    socket.once(errorMonitor as never, ({ code = "" }: NodeJS.ErrnoException) => {
-      if (CONNECT_ERROR.test(code)) tryOr(() => appendFileSync(defaults.refusalsFile, `${host}:${port}\n`), undefined);
-    });
-    if (!(port in UNSEEN_STORES)) return undefined;
-    // Without a private network, the user's own store would be reachable, and every repeated job would write to it.
-    const message = `Holdfast blocked the connection to ${host}:${port}, because it cannot restore ${UNSEEN_STORES[port]}.`;
-    return { refuse: () => Object.assign(new Error(message), { code: "ECONNREFUSED" }) };
+    return undefined;
   });
 }

@@ -13,8 +13,6 @@ export interface HostRedirect {
 export interface DefaultRedirects {
   web: HostRedirect;
   mail: HostRedirect;
-  /** The file to which the process appends the `HOST:PORT` of each connection that failed. */
-  refusalsFile: string;
   /** The file to which the process appends each outside host that it looks up. */
   lookupsFile: string;
   /** Whether the process has a private network. Only there can a stub safely have an address that looks public. */

@@ -1,0 +1,54 @@
+// Lets the sandbox's refusals reach the verdict. After a refusal, the program did not do what it does in production.
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { listFolder } from "../../core/env-files.ts";
+import { tryOr } from "../../core/try-or.ts";
+import type { Result } from "../../results/result-schema.ts";
+import { currentSandbox } from "../../sandbox/current.ts";
+import { explainRefusals, inferRefusedWrites } from "../../sandbox/explain.ts";
+import { readRefusals } from "../../sandbox/record.ts";
+import type { Property } from "../../verdict/property.ts";
+import { isNewViolation } from "../../verdict/verdict.ts";
+
+const PROPERTY = "what the sandbox refused";
+/** The properties of locks and replicas that an unexpected error can break. It cannot make two holders overlap, or replicas diverge. */
+const BROKEN_BY_AN_ERROR = /^(no crash|progress|jobs|renewal)\b/;
+
+/** The text of each file in a run's `output` folders. */
+function* readOutputs(folder: string, isOutput = false): Generator<string> {
+  for (const entry of listFolder(folder)) {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) yield* readOutputs(path, isOutput || entry.name === "output");
+    else if (isOutput) yield tryOr(() => readFileSync(path, "utf8"), "");
+  }
+}
+
+/** Applies the refusals of this process's sandbox to a result. @param runFolder holds the output of the user's programs */
+export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: string, cwd: string): Judged {
+  const settings = currentSandbox();
+  if (!settings) return result;
+  const printed = readOutputs(runFolder).flatMap((text) => inferRefusedWrites(text, settings));
+  return applyRefusals(result, explainRefusals([...readRefusals(settings), ...printed], cwd, settings));
+}
+
+/** A pass becomes UNKNOWN, and so does a failure that a refusal may have caused. @param explained one line for each refusal */
+export function applyRefusals<Judged extends Result>(result: Judged, explained: readonly string[]): Judged {
+  const { kind, status, statusReason, properties = [] } = result;
+  if (explained.length === 0 || status === "interrupted") return result;
+  const message = explained.join(" ");
+  // In a service, an error may skip a step or cause a retry, and so break any property.
+  const isService = kind === "app" || kind === "simulation";
+  const isInDoubt = (row: Property) => isNewViolation(row) && (isService || BROKEN_BY_AN_ERROR.test(row.name));
+  const doubt = "The sandbox may have caused this failure.";
+  const judged: Property[] = [
+    ...properties.map(
+      (row): Property =>
+        isInDoubt(row) ? { name: row.name, arm: row.arm, state: "not tested", message: `${doubt} ${message}` } : row,
+    ),
+    { name: PROPERTY, state: "not tested", message },
+  ];
+  const hasDoubt = properties.some(isInDoubt);
+  if (status === "failed" && (!hasDoubt || judged.some(isNewViolation))) return { ...result, properties: judged };
+  const before = hasDoubt ? `${statusReason} ${doubt}` : status === "unknown" ? statusReason : "";
+  return { ...result, properties: judged, status: "unknown", statusReason: `${before} ${message}`.trim() };
+}
