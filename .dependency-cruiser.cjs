@@ -134,7 +134,7 @@ module.exports = {
       severity: "error",
       from: {
         pathNot:
-          "^harness/(sandbox/|core/(supervisor/|(node-child|run-command|load-module|process-state)[.]ts)|test-redis/|commands/(module-probe|version)[.]ts|converge/(adapter/named-pipes|replicas/network-guard)[.]ts|service/host/preload/)",
+          "^harness/(sandbox/|core/(supervisor/|(node-child|run-command|load-module|process-state)[.]ts)|test-redis/|commands/version[.]ts|converge/(adapter/named-pipes|replicas/network-guard)[.]ts|service/host/preload/)",
       },
       to: { path: "^((node:)?child_process$|node_modules/execa/)", dependencyTypesNot: ["type-only"] },
     },

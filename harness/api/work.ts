@@ -1,8 +1,8 @@
 // The work behind each function of the API that may run the user's code. It runs in the caller's process, or else in a sandbox.
 import { prepareAppRun } from "../commands/app/prepare.ts";
 import { appOptionTable } from "../commands/app/request.ts";
-import { recognizeAdapter } from "../commands/converge/recognize-adapter.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
+import { requireLoadableCrdt } from "../commands/converge/require-loadable.ts";
 import { recordConvergeRun } from "../commands/converge/run.ts";
 import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
 import type { CommandIo } from "../commands/io.ts";
@@ -93,4 +93,4 @@ export interface ReplicaReplay {
 }
 
 export const replayReplicas = async ({ crdt, stored, options }: ReplicaReplay): Promise<Counterexample> =>
-  await runReplay(await recognizeAdapter(crdt), stored, options);
+  await runReplay(await requireLoadableCrdt(crdt), stored, options);

@@ -42,8 +42,8 @@ const PLAN = "harness-results/latest/plan.json";
  * `beside` runs at the same time. A command that loads none of the user's code has the reason instead.
  */
 const ROWS = {
-  scan: [{ line: "scan", loads: "in memory" }],
-  init: [{ line: "init", loads: "in memory" }],
+  scan: ["scan"],
+  init: ["init"],
   lock: [
     `lock ${LOCK} --dry-run`,
     `lock ${LOCK} ${SHORT}`,
@@ -113,9 +113,7 @@ describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
         if (other?.kill()) await other;
         expect([0, 1, 2], `${line}: ${said}`).toContain(exitCode);
         expect(listHarm(), line).toEqual([]);
-        // A simulation keeps even the count in memory, but only a loaded lock is verified or has a verdict.
-        if (loads === "in memory") expect(said).toMatch(/Verified: this call|PASSED|FAILED|UNKNOWN/);
-        else if (loads) expect(countLoads(), line).toBeGreaterThan(before);
+        if (loads) expect(countLoads(), line).toBeGreaterThan(before);
       }
     },
   );

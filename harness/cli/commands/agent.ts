@@ -2,7 +2,7 @@ import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { recognizeAdapter } from "../../commands/converge/recognize-adapter.ts";
+import { requireLoadableCrdt } from "../../commands/converge/require-loadable.ts";
 import { findCrdtOnRemoteAgent, openRemoteAgentQueue } from "../../commands/other-machines.ts";
 import { isSimulationShardTask, parseSimulationShardTask } from "../../commands/simulation/agent.ts";
 import { holdfastBuildId } from "../../commands/version.ts";
@@ -68,7 +68,7 @@ export const command = defineCommand({
     const supervisor = await startSupervisor({ runId: `agent-${commandPid()}-${Date.now().toString(36)}` });
     const threads = values.threads ?? availableParallelism();
     const run = async (options: ConvergeOptions) => {
-      const crdts = await Promise.all(options.crdts.map(recognizeAdapter));
+      const crdts = await Promise.all(options.crdts.map(requireLoadableCrdt));
       const stopMarking = startTaggingChildProcesses(supervisor.runId);
       return await runConverge({ ...options, crdts }).finally(() => {
         stopMarking();

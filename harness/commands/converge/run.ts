@@ -24,7 +24,7 @@ import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
 import { makeDefectAnnouncer, withSourceExcerpts } from "./defects.ts";
 import { userModulePath, writeRegressionTests } from "./emit-test.ts";
-import { recognizeAdapter } from "./recognize-adapter.ts";
+import { requireLoadableCrdt } from "./require-loadable.ts";
 
 /** The checked options of `harness converge`. */
 export interface ConvergeRequest extends ResolvedCommandOptions {
@@ -50,7 +50,7 @@ export async function recordConvergeRun(
 ): Promise<RecordedRun<ConvergeResult>> {
   if (request.agents) return await recordOnAgents(request, request.agents, io);
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    const crdts = await Promise.all(request.plan.crdts.map(recognizeAdapter));
+    const crdts = await Promise.all(request.plan.crdts.map(requireLoadableCrdt));
     const stopMarking = ownsProcess ? await superviseAdapterProcesses(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
     const { plan } = request;

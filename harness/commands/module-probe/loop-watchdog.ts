@@ -4,6 +4,8 @@ import fs from "node:fs";
 import Module, { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";
 
+/** This signal ends a process without a core dump, and ordinary programs do not handle it. */
+export const LOOP_SIGNAL = "SIGVTALRM";
 const SOURCE_FILE = /\.[cm]?[jt]sx?$/;
 const CHECK_EVERY_MS = 200;
 
@@ -14,10 +16,10 @@ setInterval(() => {
   const files = Atomics.load(fileCount, 0);
   if (files > seenFiles) [seenFiles, atLastFile] = [files, process.cpuUsage()];
   const { user, system } = process.cpuUsage(atLastFile);
-  if (user + system > limitUs) process.kill(process.pid, "SIGXCPU");
+  if (user + system > limitUs) process.kill(process.pid, "${LOOP_SIGNAL}");
 }, ${CHECK_EVERY_MS});`;
 
-/** Sends SIGXCPU to this process once it has used `limitS` of CPU time since it last read a new source file. */
+/** Sends `LOOP_SIGNAL` to this process once it has used `limitS` of CPU time since it last read a new source file. */
 export function startLoopWatchdog(limitS: number): void {
   const fileCount = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const files = new Set<string>();

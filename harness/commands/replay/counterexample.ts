@@ -7,7 +7,7 @@ import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { listRegionIds } from "../../converge/world/region.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { readTextFile } from "../../core/text-file.ts";
-import { recognizeAdapter } from "../converge/recognize-adapter.ts";
+import { requireLoadableCrdt } from "../converge/require-loadable.ts";
 import {
   beginConvergeRun,
   buildConvergeResult,
@@ -48,10 +48,10 @@ export function prepareCounterexampleReplay(
   const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
   const record = (io: CommandIo) =>
     recordRun({ kind: "converge", request, io }, async (run) => {
-      const recognized = await recognizeAdapter(crdt);
+      const loadable = await requireLoadableCrdt(crdt);
       const stopMarking = await superviseAdapterProcesses(run, [crdt]);
       const startedMs = performance.now();
-      const outcome = await runReplay(recognized, stored).finally(stopMarking);
+      const outcome = await runReplay(loadable, stored).finally(stopMarking);
       const elapsedMs = performance.now() - startedMs;
       beginConvergeRun(request, run, io);
       return buildConvergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);

@@ -16,7 +16,6 @@ import {
   definitionError,
   refuseUnreadOption,
 } from "../replicas/definition.ts";
-import { runAsGuardedCode } from "../replicas/guarded-code.ts";
 import { NetworkError, SHARE_MODULES_ADVICE, type Uplink } from "../replicas/sandbox.ts";
 import { ReplicaProcess, ReplicaVirtualTime, runningReplica } from "../replicas/time.ts";
 import { START_MS } from "../schedule/schedule.ts";
@@ -95,7 +94,7 @@ export async function loadDevices(
   // replicas start. So it must give the same result on each of them.
   const evaluate: typeof evaluateFile = declaration
     ? evaluateFile
-    : (sandbox, check) => runningReplica()!.runSetUp(() => runAsGuardedCode(() => evaluateFile(sandbox, check), false));
+    : (sandbox, check) => runningReplica()!.runSetUp(() => evaluateFile(sandbox, check));
   const sample = await evaluateOffline(project, (sandbox) => evaluate(sandbox, checkOptions));
   checkDefinition(sample, ref.path, true);
   const late = SETUP_MEMBERS.find((member) => sample[member] !== undefined);

@@ -71,13 +71,8 @@ const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.t
  */
 export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
 
-type PathFilter = (path: string | undefined) => boolean;
-
-/**
- * Routes the `node:fs` calls of simulated code to `call`.
- * @param isOnDisk whether `call` leaves an absolute path on the real disk, so that `node:sqlite` may open it too
- */
-export function simulateFiles(call: FileCalls = callInOverlay, isOnDisk: PathFilter = () => false): void {
+/** Routes the `node:fs` calls of simulated code to `call`. */
+export function simulateFiles(call: FileCalls = callInOverlay): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
     replace(owner, key, (args, asCalled) =>
@@ -90,7 +85,7 @@ export function simulateFiles(call: FileCalls = callInOverlay, isOnDisk: PathFil
   for (const [key, value] of Object.entries(fs))
     if (key.endsWith("Sync") && value && key !== "statfsSync") route(fs, key, key.slice(0, -"Sync".length));
   simulateStatfs();
-  refuseOtherWriters(isOnDisk);
+  refuseOtherWriters();
   syncBuiltinESMExports();
 }
 
@@ -118,7 +113,7 @@ function simulateStatfs(): void {
 }
 
 /** Blocks the Node APIs that write files without going through `node:fs`, and so would reach the real disk. */
-function refuseOtherWriters(isOnDisk: PathFilter): void {
+function refuseOtherWriters(): void {
   const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) => {
     const name = called.replace(/.*\./, "");
     if (owner && name in owner)
@@ -134,11 +129,7 @@ function refuseOtherWriters(isOnDisk: PathFilter): void {
   );
   for (const name of ["dlopen", "DynamicLibrary"]) refuse(loadBuiltinQuietly("ffi"), `ffi.${name}`);
   for (const name of ["Database", "DatabaseSync"])
-    refuse(
-      loadBuiltinQuietly("sqlite"),
-      `sqlite.${name}`,
-      ([path]) => path !== ":memory:" && !isOnDisk(toAbsolute(path)),
-    );
+    refuse(loadBuiltinQuietly("sqlite"), `sqlite.${name}`, ([path]) => path !== ":memory:");
 }
 
 /** Converts a `node:fs` path argument to an absolute path. Returns undefined for other values, which the called function validates. */
@@ -156,9 +147,6 @@ function canWrite(flags: unknown): boolean {
     ? (flags & (O_WRONLY | O_RDWR | O_CREAT | O_TRUNC)) !== 0
     : /[wa+]/.test(String(flags ?? "r"));
 }
-
-export const listPathArguments = (name: string, args: unknown[]): (string | undefined)[] =>
-  args.slice(0, WITH_TWO_PATHS.has(name) ? 2 : 1).map(toAbsolute);
 
 function isRead(name: string, [, second]: unknown[]): boolean {
   if (name === "open") return !canWrite(second);

@@ -9,7 +9,6 @@ const inAction = (call) => `actions: { async save() { try { await ${call}; } cat
 
 test.each([
   ["fetch in an action", inAction(FETCH), "", ":3: The application calls fetch()"],
-  ["fetch at the top level", "", `try { await ${FETCH}; } catch {}`, ":2: The application calls fetch()"],
   ["http.get on a device", `environment: "node", ${inAction(GET)}`, "", "opens a socket"],
   ["fetch on a device without a server", `environment: "node", ${inAction(FETCH)}`, "", "has no server"],
   ["fetch on the server", `environment: "node", server: () => ({ fetch: () => ${FETCH} })`, "", "The server calls"],

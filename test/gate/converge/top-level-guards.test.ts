@@ -86,30 +86,9 @@ test.each([
   const { harness } = await createProject(files);
   expect(await harness(SEARCH)).toEqual({
     exitCode: 64,
-    output: expect.stringContaining("Nothing was sent"),
+    output: expect.stringMatching(/Nothing was sent|the sandbox blocked/),
     ...UNTOUCHED,
   });
-});
-
-test("with threads: 0, a replicas definition's deferred code cannot use the real network or disk, except for mkdtemp folders, but its caller can", async () => {
-  const { cwd, node } = await createProject({
-    "replicas.mjs": defineTags(
-      "",
-      `${WRITE} fs.writeFileSync(fs.mkdtempSync("scratch") + "/db", "");
-      globalThis.late = globalThis.finished?.then(() => { fs.writeFileSync("data.json", "c"); return ${PUT}; }).catch(String);`,
-    ),
-    "main.mjs": `import fs from "node:fs/promises"; import { converge } from "holdfast";
-      let finish; globalThis.finished = new Promise((resolve) => { finish = resolve; });
-      await converge({ crdt: "./replicas.mjs", threads: 0, schedules: 12, seed: 1, sandbox: false });
-      finish(); await fs.writeFile("own.txt", await late);`,
-  });
-  expect(await node("main.mjs")).toMatchObject({ exitCode: 0, ...UNTOUCHED });
-  expect(readFileSync(join(cwd, "own.txt"), "utf8")).toContain("Nothing was sent");
-  expect(
-    readdirSync(cwd)
-      .filter((name) => name.startsWith("scratch"))
-      .flatMap((name) => readdirSync(join(cwd, name))),
-  ).toContain("db");
 });
 
 test("a low-level CRDT adapter's top-level code can use the network and disk that the user allows", async () => {
@@ -118,12 +97,11 @@ test("a low-level CRDT adapter's top-level code can use the network and disk tha
 });
 
 /** A module whose export statement does not show that it is an adapter. Its counter is wrong, so a search fails. */
-const computeAdapter = (head: string, exported = "make()") => `${head}
-  import { defineCrdt } from "holdfast";
+const computeAdapter = (head: string) => `${head}
   const load = () => ({ apply() {}, receive() {}, export() {}, save() {}, value: () => ({ likes: 0 }) });
   const fields = [{ name: "likes", type: "counter" }];
   const make = () => ({ createAdapter: () => ({ name: "likes", fields, load, create: load }) });
-  export default ${exported};`;
+  export default make();`;
 
 test("a CRDT adapter that builds its default export at run time may use the allowed network and disk in a search and a replay", async () => {
   const { cwd, node, harness } = await createProject({
@@ -151,27 +129,21 @@ test("a CRDT adapter that builds its default export at run time may use the allo
 test.each([
   ["throws without the network", `await ${PUT};`],
   ["exits without the network", `await ${PUT}.catch(() => process.exit(1));`],
-  [
-    "gives its file to another process",
-    `import fs from "node:fs"; import { execFileSync } from "node:child_process";
-    fs.writeFileSync("new.json", ""); execFileSync("cat", ["new.json"], { stdio: "ignore" });`,
-  ],
-])(
-  "a CRDT adapter that builds its default export at run time and %s is rejected with advice to use defineCrdt, and then runs",
-  async (_, head) => {
-    const { harness } = await createProject({
-      "replicas.mjs": computeAdapter(head),
-      "declared.mjs": computeAdapter(head, "defineCrdt(make())"),
-    });
-    expect(await harness(SEARCH)).toEqual({
-      exitCode: 64,
-      output: expect.stringContaining("export default defineCrdt("),
-      ...UNTOUCHED,
-    });
-    expect(await harness(`${SEARCH.replace("replicas", "declared")} ${ALLOW}`)).toMatchObject({ exitCode: 1 });
-  },
-  120_000,
-);
+  ["does not await its request", `${PUT};`],
+])("a CRDT adapter that %s is rejected with the option that allows its server", async (_, head) => {
+  const { harness } = await createProject({ "replicas.mjs": computeAdapter(head) });
+  expect(await harness(SEARCH)).toEqual({
+    exitCode: 64,
+    output: expect.stringContaining("--allow-port"),
+    ...UNTOUCHED,
+  });
+});
+
+test("an error that a module never awaits is shown with its line", async () => {
+  const { harness } = await createProject({ "replicas.mjs": defineTags("", '(async () => JSON.parse(""))();') });
+  const output = expect.stringContaining("could not be loaded: Unexpected end of JSON input (line 2)");
+  expect(await harness(SEARCH)).toMatchObject({ exitCode: 64, output });
+});
 
 test.each([
   "explore ./escape.sim.mjs --schedules 1 --threads 1",
