@@ -85,7 +85,9 @@ function planLayers(path: string, rules: LayoutRules): Placement[] {
   if (!stat.isDirectory()) return [{ kind: "read-only", path }];
   const below = [...new Set(rules.mounts.map((mount) => mount.path))].filter((other) => isBelow(other, path));
   if (below.length === 0 || rules.canCoverMounts) {
-    const nearest = below.filter((inner) => !below.some((outer) => isBelow(inner, outer)));
+    // A mount inside another one, or inside a real folder, follows that one's rule.
+    const around = [...below, ...rules.real, ...rules.readOnly].filter((outer) => isBelow(outer, path));
+    const nearest = below.filter((inner) => !around.some((outer) => isBelow(inner, outer)));
     return [{ kind: "overlay", path }, ...nearest.flatMap((inner) => planLayers(inner, rules))];
   }
   const entries = listFolder(path);

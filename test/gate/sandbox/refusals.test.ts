@@ -15,15 +15,6 @@ function logFolder() {
   return folder;
 }
 
-const lockThat = (code) => `import fs from "node:fs"; import net from "node:net"; import { Redis } from "ioredis";
-${code}
-const redis = new Redis(process.env.REDIS_URL).on("error", () => {});
-export async function withLock(name, ttlMs, work) {
-  if (await redis.set(name, "held", "PX", ttlMs, "NX")) await work().finally(() => redis.del(name));
-}`;
-const LOCK = ["lock", "--lock", "./lock.mjs", "--call", "withLock(name, ttlMs, work)", "--workers", "2", "--json"];
-const SHORT = ["--duration", "1s", "--rounds", "1", "--faults", "none", "--skip-tests", "benchmarks"];
-
 const readRefusals = ({ stdout }) => {
   const { status, properties } = JSON.parse(stdout);
   return [status, properties.find(({ name }) => name === "what the sandbox refused")?.message];
@@ -32,8 +23,12 @@ const readRefusals = ({ stdout }) => {
 describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
   test("a swallowed write and a swallowed connection make a run UNKNOWN, and name their options", async () => {
     const [logs, own] = [logFolder(), await usersServer()];
-    const swallow = `fs.appendFile("${logs}/app.log", "", () => {}); net.connect(${own.port}).on("error", () => {});`;
-    const run = await harness([...LOCK, ...SHORT], project({ "lock.mjs": lockThat(swallow) }), chooseSystem());
+    const server = `import fs from "node:fs"; import http from "node:http"; import net from "node:net";
+      http.createServer((_, response) => {
+        net.connect(${own.port}).on("error", () => fs.appendFile("${logs}/app.log", "", () => response.end()));
+      }).listen(process.env.PORT);`;
+    const words = [...SERVICE, "--json", "--", "node", "server.mjs"];
+    const run = await harness(words, project({ "server.mjs": server }), chooseSystem());
     const [status, message] = readRefusals(run);
     expect([run.exitCode, status]).toEqual([2, "unknown"]);
     for (const option of [`--allow-write ${logs}.`, `--allow-port ${own.port}.`]) expect(message).toContain(option);
