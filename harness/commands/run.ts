@@ -3,6 +3,7 @@ import os from "node:os";
 import { registerEnvFileSecrets } from "../core/env-files.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { redactSecretsIn } from "../core/secrets.ts";
+import { keepTypedDataVisible } from "../core/seen-secrets.ts";
 import { StorageError } from "../core/storage-error.ts";
 import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../redis/find.ts";
@@ -76,6 +77,7 @@ export async function recordRun<Kind extends Result["kind"]>(
   work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
 ): Promise<RecordedRun<ResultOf<Kind>>> {
   registerEnvFileSecrets(options.io.cwd, [options.request.argv.join(" ")]);
+  keepTypedDataVisible(JSON.stringify([options.request.argv, "config" in options.request && options.request.config]));
   // A lock has no ports of its own. A service sets the traps once it has started.
   if (options.kind === "lock") await trapOutsidePorts();
   const run = new Run(options);

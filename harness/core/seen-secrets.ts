@@ -1,5 +1,6 @@
 // Redacts credentials observed in a program's HTTP traffic and data. Every schedule may create new ones, so they are indexed by prefix
 // instead of having a regular expression each. They need no environment variables, because a replay recreates them.
+import { findPersonalData, maskPersonalData } from "./personal-data.ts";
 import { decodePercents, isSecretValue, mayNameRedisKey } from "./secret-shapes.ts";
 
 /**
@@ -10,6 +11,13 @@ const START_LENGTH = 8;
 const WORD = /^[A-Za-z][a-z]{0,14}$/;
 
 const byStart = new Map<string, Set<string>>();
+
+let typedText = "";
+
+/** Keeps the personal data in the user's own options visible, because the commands that repeat a run need it. */
+export function keepTypedDataVisible(text: string): void {
+  typedText += `${text}\n`;
+}
 
 export function registerObservedSecrets(values: Iterable<string> = []): void {
   for (const value of values) {
@@ -57,14 +65,16 @@ export function registerBodySecrets(body: unknown): void {
 }
 
 /**
- * Registers the values of columns and fields such as `api_token` for redaction, and returns the data. Stored keys, such as
+ * Registers the values of columns and fields such as `api_token`, and personal data, for redaction, and returns the data. Stored keys, such as
  * `order_key`, identify rows, so they stay visible.
  */
 export function registerDataSecrets<Data>(data: Data): Data {
+  if (typeof data === "string") registerObservedSecrets(findPersonalData(data));
   if (typeof data !== "object" || data === null) return data;
   for (const [name, value] of Object.entries(data)) {
     if (typeof value !== "string") registerDataSecrets(value);
     else if (value.length >= START_LENGTH && isSecretValue(name, value) && !mayNameRedisKey(name)) keepSpellings(value);
+    else registerObservedSecrets(findPersonalData(value));
   }
   return data;
 }
@@ -87,11 +97,16 @@ export function redactObservedSecrets(text: string, blank: string): string {
   for (let at = 0; at + START_LENGTH <= text.length; at++) {
     const length = measureSecret(text, at);
     if (length === 0) continue;
-    blanked += text.slice(from, at) + blank;
+    blanked += text.slice(from, at) + hide(text.slice(at, at + length), blank);
     from = at + length;
     at = from - 1;
   }
   return blanked + text.slice(from);
+}
+
+function hide(value: string, blank: string): string {
+  if (!findPersonalData(value).includes(value)) return blank;
+  return typedText.includes(value) ? value : maskPersonalData(value);
 }
 
 /** The length of the longest secret that begins here, or 0. */
