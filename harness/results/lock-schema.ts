@@ -221,6 +221,8 @@ export const seriesPointSchema = z.object({
   achieved: z.int(),
   /** Executions that began during or after another execution of the same job. */
   duplicates: z.int(),
+  /** When the first few of those executions began, in ms since the round's load began. */
+  duplicatesAtMs: z.array(z.number()).optional(),
   acquireP50Ms: z.number().nullable(),
   /** The acquire latency's p90 and p99 in this time bucket. Null with too few samples: p90 needs 100, and p99 needs 1,000. */
   acquireP90Ms: z.number().nullable(),

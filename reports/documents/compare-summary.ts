@@ -64,7 +64,10 @@ function layOutRows(
   { isBrief }: { isBrief: boolean },
 ): Record<"decisive" | "informative" | "legend", ReportBlock[]> {
   const all = listComparisonRows(result);
-  const changed = all.filter(({ word }) => word && word !== "same");
+  // After a failure, a figure that is merely noisy decides nothing.
+  const isMoot = ({ word, metric }: ComparisonRow): boolean =>
+    result.status === "failed" && word === "unclear" && metric !== undefined && !metric.looksWorse;
+  const changed = all.filter((row) => row.word && row.word !== "same" && !isMoot(row));
   const place = ({ metric }: ComparisonRow): number => (metric ? MAIN_FIGURES.indexOf(metric.metric) : 0);
   const main = isBrief ? [] : all.filter((row) => place(row) >= 0).toSorted((a, b) => place(a) - place(b));
   const same = main.filter(({ word }) => word === "same").slice(0, Math.max(0, MAX_ROWS - changed.length));
@@ -87,7 +90,7 @@ function layOutRows(
   return {
     decisive: [...asBlocks(ofDeciding), ...describeSame(unlisted, changed)],
     informative: asBlocks(ofInformative),
-    legend: explainRows([...deciding, ...informative]),
+    legend: explainRows([...deciding, ...informative], result),
   };
 }
 
@@ -147,11 +150,15 @@ function summariseNames(rows: readonly ComparisonRow[], changed: readonly Compar
 }
 
 /** Explains, once each, the terms and the marks of the shown rows. */
-function explainRows(rows: readonly ComparisonRow[]): string[] {
+function explainRows(rows: readonly ComparisonRow[], { trend }: CompareResult): string[] {
   return [
+    trend !== undefined &&
+      rows.some(({ metric }) => metric) &&
+      "Earlier: one of the best earlier runs if a row is worse, and otherwise a typical one.",
     rows.some(({ metric }) => metric && isBestCase(metric)) &&
       "Best-case cost: the time of one acquire and release, without the machine's noise.",
-    rows.some(({ isCorrected }) => isCorrected) && "* Corrected for the machine's speed during the head's run.",
+    rows.some(({ isCorrected }) => isCorrected) &&
+      `* Corrected for the machine's speed during the ${trend ? "newest" : "head's"} run.`,
   ].filter((line) => line !== false);
 }
 

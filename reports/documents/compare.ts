@@ -32,6 +32,7 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
   const defects = listComparedDefects(result);
   return {
     kind: trend ? "trend" : "comparison",
+    ...(!trend && { about: baseAndHeadLabels(result).join(" → ") }),
     setting: describeComparisonSetup(result),
     evidence: [...comparisonChangeTable(result), ...listComparisonNotes(result)],
     terminalSummary: summariseComparison(result),

@@ -13,8 +13,8 @@ import { type DuplicateJobCounts, locksAndMainBaseline } from "../summary/lock-f
 import { lockOrBaselineLabel } from "./lock-metric-table.ts";
 import { toneOfDuplicates } from "./lock-tables.ts";
 
-const PLAIN_HEADING = html`<th scope="row">Plain<small>only does the job</small></th>`;
-const CAREFUL_HEADING = html`<th scope="row">Careful<small>checks "already done?"</small></th>`;
+const PLAIN_HEADING = html`<th scope="row">Without<small>${ALREADY_DONE_CHECK_LABEL}</small></th>`;
+const CAREFUL_HEADING = html`<th scope="row">With<small>${ALREADY_DONE_CHECK_LABEL}</small></th>`;
 
 /** Draws the table of duplicate jobs: rows with and without the "already done?" check, and a column for no lock and for each lock. */
 export function drawDuplicateJobsTable(result: LockResult): Markup {

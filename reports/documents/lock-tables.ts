@@ -108,7 +108,7 @@ function measures(): Measure[] {
       shown: ({ jobs, role }) => role === "lock" && jobs.skipped > 0,
     },
     {
-      label: "Stopped by the redelivery check",
+      label: 'Stopped by the "already done?" check',
       hint: "before the job began, the queue had handed it to another worker",
       cell: (arm) => plainTableCell(formatNumber(arm.refusedDeliveries)),
       shown: (arm) => arm.refusedDeliveries > 0,

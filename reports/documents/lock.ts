@@ -212,7 +212,7 @@ function latencies(result: LockResult, arms: readonly LockChartSeries<ArmResult>
 
 const maxArms = 8;
 
-function timedArms({ arms }: LockResult): LockChartSeries<ArmResult>[] {
+function timedArms({ arms, plan }: LockResult): LockChartSeries<ArmResult>[] {
   let locks = 0;
   return arms.slice(0, maxArms).map((arm) => {
     const series: SeriesName =
@@ -221,7 +221,7 @@ function timedArms({ arms }: LockResult): LockChartSeries<ArmResult>[] {
         : isBaselineWithoutDoneCheck(arm)
           ? "s-literal"
           : "s-control";
-    const control = isBaselineWithoutDoneCheck(arm) ? "No lock, no redelivery check" : "No lock";
+    const control = `No lock, ${isBaselineWithoutDoneCheck(arm) || plan.handler === "plain" ? "without" : "with"} "already done?"`;
     return { arm, series, label: arm.role === "lock" ? lockOrBaselineTitle(arm).name : control };
   });
 }

@@ -22,7 +22,13 @@ export function buildReportDocument(result: Result): ReportDocument {
     notInTerminal: true,
     blocks: [{ defects: others }],
   };
-  return { defects: failing, ...document, sections: [...(others.length > 0 ? [accepted] : []), ...document.sections] };
+  const about = result.kind === "lock" && result.simulated ? { about: "Simulated in virtual time" } : {};
+  return {
+    defects: failing,
+    ...about,
+    ...document,
+    sections: [...(others.length > 0 ? [accepted] : []), ...document.sections],
+  };
 }
 
 function buildByKind(result: Result): ReportDocument {

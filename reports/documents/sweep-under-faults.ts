@@ -43,7 +43,7 @@ const COLUMNS: readonly Column[] = [
   {
     name: "wait after a crash",
     isShown: ({ role, leases }) => role === "lock" && Boolean(leases?.crashWait.count),
-    cell: ({ leases }) => formatDuration(leases?.crashWait.maxMs && Math.ceil(leases.crashWait.maxMs / 1_000) * 1_000),
+    cell: ({ leases }) => formatDuration(leases?.crashWait.maxMs),
   },
 ];
 

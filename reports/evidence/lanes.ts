@@ -130,30 +130,29 @@ function markKind({ op, outcome }: Evidence, granted: boolean): TimelineEventMar
   return op === "effect" || op === "release" || op === "lost" || op === "ack" ? op : "other";
 }
 
+/** A fault whose start or end lies outside the excerpt reaches to that edge. One that does not last has no length. */
 function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => number, endMs: number): FaultSpan[] {
-  const spans: (FaultSpan & { id: string; healed: boolean })[] = [];
+  const spans: FaultSpan[] = [];
+  const running = new Map<string, FaultSpan>();
   for (const event of evidence) {
     if (event.op !== "fault" || event.phase === "fail") continue;
-    const { name, target, id } = event.detail ?? {};
-    const place = typeof id === "string" ? id : `${String(name)} ${String(target)}`;
-    const running = spans.find((span) => span.id === place && !span.healed);
-    if (running !== undefined && /heal|end/.test(event.outcome ?? "")) {
-      running.toMs = ms(event);
-      running.healed = true;
-    } else if (running === undefined) {
-      const fromMs = ms(event);
-      spans.push({
-        id: place,
-        name: typeof name === "string" ? name : "fault",
-        target: typeof target === "string" ? target : "",
-        worker: workerOfFaultTarget(target),
-        fromMs,
-        toMs: endMs,
-        healed: false,
-      });
-    }
+    const { name, target, id, lasts } = event.detail ?? {};
+    const key = typeof id === "string" ? id : `${String(name)} ${String(target)}`;
+    const isEnd = /heal|end/.test(event.outcome ?? "");
+    const span = running.get(key) ?? {
+      name: typeof name === "string" ? name : "fault",
+      target: typeof target === "string" ? target : "",
+      worker: workerOfFaultTarget(target),
+      fromMs: isEnd ? 0 : ms(event),
+      toMs: endMs,
+    };
+    if (!running.has(key)) spans.push(span);
+    running.set(key, span);
+    if (!isEnd && lasts !== false) continue;
+    span.toMs = ms(event);
+    running.delete(key);
   }
-  return spans.map(({ id: _, healed: __, ...span }) => span);
+  return spans;
 }
 
 /** Extracts the worker's number from a fault target such as `worker:2` or `client:2`. */

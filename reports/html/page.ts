@@ -142,9 +142,10 @@ function renderTable(title: string, { head, align, rows }: ReportTable, isStacke
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;
     return html`<tr><th scope="row">${renderCell(first)}${small}</th>${cells.map((cell, index) => html`<td${classOf(index + 1)}${headOf(index + 1)}>${renderCell(cell)}</td>`)}</tr>`;
   });
+  const caption = isStacked && cellText(head[0]) !== "" && html`<caption>${cellText(head[0])}</caption>`;
   return scrollableRegion(
     title,
-    html`<table class="sticky"><thead><tr>${heads}</tr></thead><tbody>${body}</tbody></table>`,
+    html`<table class="sticky">${caption}<thead><tr>${heads}</tr></thead><tbody>${body}</tbody></table>`,
   );
 }
 

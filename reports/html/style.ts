@@ -197,6 +197,7 @@ td.conditions{white-space:normal}
 ${statuses.map((status) => `.is-${status}{--tone:var(--${status});--tint:var(--${status}-bg)}`).join("\n")}
 .is-neutral{--tone:var(--accent);--tint:var(--sunken)}
 .scroll{width:fit-content;max-width:100%;overflow-x:auto;border:1px solid var(--rule);border-radius:10px;background:var(--surface);margin:.75rem 0}
+.scroll.is-cut{box-shadow:inset -1rem 0 .75rem -.75rem var(--ink-3)}
 table{border-collapse:collapse;width:100%;font-size:.9rem;overflow-wrap:break-word}
 td>code{display:inline-block;min-width:11rem;overflow-wrap:anywhere}
 .word{white-space:nowrap}
@@ -262,7 +263,8 @@ figcaption small{display:block;font-weight:400;color:var(--ink-3);font-size:.812
 .timeline>svg{display:block;width:100%;overflow:hidden;touch-action:pan-y}
 .zoom{position:absolute;right:0;top:100%;z-index:1;margin:0;display:flex;gap:.25rem}
 .zoom button{min-width:1.9rem;padding:.1rem .45rem}
-.timeline .event-note{position:absolute;top:100%;width:max-content;max-width:min(26rem,100%);margin:0;padding:.3rem .6rem;background:var(--ink);color:var(--bg);border-radius:6px;font-size:.8125rem;pointer-events:none;z-index:2}
+.is-magnified .line,.is-magnified .hold-past{stroke-dasharray:none!important}
+.timeline .event-note{position:absolute;top:calc(100% + 2rem);scroll-margin:.5rem;width:max-content;max-width:min(26rem,100%);margin:0;padding:.3rem .6rem;background:var(--ink);color:var(--bg);border-radius:6px;font-size:.8125rem;pointer-events:none;z-index:2}
 .timeline .event-note[hidden]{display:none}
 .lit{filter:drop-shadow(0 0 2px var(--accent)) drop-shadow(0 0 3px var(--accent))}
 li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
@@ -270,7 +272,7 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .pair{display:grid;grid-template-columns:1fr 1fr;gap:0 2.5rem}
 .pair figure{min-width:0}
 .wide{display:block}
-.narrow{display:none}
+.narrow,caption{display:none}
 @media (max-width:64rem){.picture th,.picture td{padding:.42rem .45rem}}
 @media (max-width:40rem){
 .wide{display:none}
@@ -279,14 +281,16 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .verdict-do{padding:1rem .9rem}
 .figures .num{white-space:normal;padding-inline:.2rem}
 .grid-table tbody th{white-space:normal}
-.picture thead{display:none}
-.picture .scroll{width:auto}
-.picture td[data-head]:not(:empty)::before{content:attr(data-head) ": ";color:var(--ink-3)}
-.picture tbody th{font-weight:650}
-.picture .num{white-space:normal}
+.picture thead,.stacked thead{display:none}
+.picture .scroll,.stacked{width:auto}
+.picture td[data-head]:not(:empty)::before,.stacked td[data-head]:not(:empty)::before{content:attr(data-head) ": ";color:var(--ink-3)}
+.picture tbody th,.stacked tbody th{font-weight:650;flex-basis:100%}
+.picture .num,.stacked .num{white-space:normal}
+.picture caption{display:table-caption;padding:.5rem .7rem 0;text-align:left;color:var(--ink-3)}
 .about{float:none;display:block}
-.picture tr{display:block;padding:.5rem .7rem;border-bottom:1px solid var(--rule-2)}
-.picture tbody tr>*{display:block;border:0;padding:0;text-align:left}
+.picture tr,.stacked tr{display:flex;flex-wrap:wrap;gap:0 1rem;padding:.5rem .7rem;border-bottom:1px solid var(--rule-2)}
+.picture tbody tr>*,.stacked tbody tr>*{display:block;min-width:0;border:0;padding:0;text-align:left}
+.picture td:empty,.stacked td:empty{display:none}
 .pair{grid-template-columns:minmax(0,1fr)}
 .finding{padding:.9rem .9rem}
 .sequence :is(thead,td:empty){display:none}
@@ -409,6 +413,9 @@ a.chip:hover{text-decoration:underline}
 .steps>svg{flex:none}
 .steps ol{flex:1;min-width:0;list-style:none;margin:0;padding:26px 0 0;font-size:.875rem}
 .steps li{height:62px;line-height:18px;padding:5px .5rem 0;overflow:hidden;border-radius:6px}
+.steps li.lines-4{height:80px}
+.steps li.lines-5{height:98px}
+.steps li.lines-6{height:116px}
 .steps li.faulty{height:auto;padding-bottom:5px}
 .steps li.faulty .change{white-space:normal}
 .steps li.lit,.steps li.faulty{background:var(--sunken)}
@@ -419,7 +426,7 @@ a.chip:hover{text-decoration:underline}
 @media (max-width:40rem){
 .steps>svg{display:none}
 .steps ol{padding:0}
-.steps li{height:auto;padding-bottom:5px}
+.steps ol>li:nth-child(n){height:auto;padding-bottom:5px}
 .change{white-space:normal}
 }
 .region-line{stroke:var(--c);stroke-width:2;opacity:.55}

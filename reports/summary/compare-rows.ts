@@ -62,17 +62,23 @@ const FAILURE_CHANGES = {
   unknown: ["unclear", ""],
   vanished: ["better", "fixed"],
   improved: ["better", ""],
-  remained: ["same", "fails in both"],
+  remained: ["same", "not new"],
 } as const satisfies Record<CorrectnessChange["change"], readonly [RowWord, string]>;
 
-function failureRow(failure: CorrectnessChange, withGroup: boolean): ComparisonRow {
-  const { group, what, base, head, blocks } = failure;
-  const [word, change] = FAILURE_CHANGES[failure.change];
+function describeFailureValues({ change, base, head }: CorrectnessChange): string[] {
   // The stored value "not held" means that a job rate was not sustained. It has nothing to do with holding a lock.
-  const [before = "", after = ""] =
-    head === "not held"
-      ? ["sustained", "not sustained"]
-      : [base, head].map((one) => (one === NOT_TESTED ? "not tested" : escapeAndTruncate(propertyStateLabel(one), 40)));
+  if (head === "not held") return ["sustained", "not sustained"];
+  // How often a failure occurs is not compared, so two counts beside the word "same" would mislead.
+  if (change === "remained" && base !== "accepted") return ["found", "found"];
+  return [base, head].map((one) =>
+    one === NOT_TESTED ? "not tested" : escapeAndTruncate(propertyStateLabel(one), 40),
+  );
+}
+
+function failureRow(failure: CorrectnessChange, withGroup: boolean): ComparisonRow {
+  const { group, what, base, blocks } = failure;
+  const [word, change] = FAILURE_CHANGES[failure.change];
+  const [before = "", after = ""] = describeFailureValues(failure);
   const title = escapeAndTruncate(what, 120);
   const hasOwner = withGroup && group !== EFFORT_GROUP && group !== what;
   return {

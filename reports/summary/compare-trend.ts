@@ -13,7 +13,7 @@ export const formatRunCommit = ({ commit = "" }: TrendRun): string => escapeAndT
 
 export function describeTrendRuns({ runs }: Trend): string {
   const [oldest, newest] = [runs[0]!, runs.at(-1)!];
-  return `The newest run, ${escapeAndTruncate(newest.label, 120)}, against ${plural(runs.length - 1, "earlier run")} since ${formatRunTime(oldest)} UTC.`;
+  return `The newest run, ${escapeAndTruncate(newest.label, 120)}, against ${plural(runs.length - 1, "earlier run")} since ${formatRunTime(oldest).slice(0, 10)}.`;
 }
 
 function nameRun({ runs }: Trend, index: number): string {

@@ -68,11 +68,13 @@ const isOfSpeed = ([first]: readonly ComparisonRow[]): boolean =>
   (first.metric.unit !== "" || /roundTrips|cycles/.test(first.metric.metric)) &&
   first.metric.rule !== "count";
 
-/** Describes the leading row, and the best-case cost that it causes. The table has the others. */
-function describeRows([first, ...others]: readonly ComparisonRow[]): string {
-  if (!first) return "see the report";
-  const cost = first.metric && isCause(first.metric) && others.find(({ metric }) => metric && isBestCase(metric));
-  return cost ? `${describeRow(first)}, and ${describeRow(cost)}` : describeRow(first);
+/** Describes the leading row. The table has the others. */
+const describeRows = ([first]: readonly ComparisonRow[]): string => (first ? describeRow(first) : "see the report");
+
+/** What a leading cause, such as an extra round trip, does to the best-case cost. */
+function describeConsequence([first, ...others]: readonly ComparisonRow[]): string | undefined {
+  const cost = first?.metric && isCause(first.metric) && others.find(({ metric }) => metric && isBestCase(metric));
+  return cost ? `${capitalizeFirstWord(describeRow(cost))}.` : undefined;
 }
 
 const BEST_CASE_SUBJECTS: Readonly<Record<string, string>> = {
@@ -102,12 +104,11 @@ function describeDoubt(result: CompareResult, subject: string): string {
   if (untested.length > 0) return `Only one of the runs tested ${joinWithAnd(shorten(untested))}.`;
   if (unclear.length === 0) return `${subject} could not be judged.`;
   const suspects = unclear.filter(({ metric }) => metric?.looksWorse ?? true);
-  const names = joinWithAnd(
-    shorten((suspects.length > 0 ? suspects : unclear).map(({ name }) => lowerFigureName(name))),
-  );
+  const [first, ...others] = (suspects.length > 0 ? suspects : unclear).map(({ name }) => name);
+  const list = (lead: string) => joinWithAnd(shorten([lead, ...others.map(lowerFigureName)]));
   return suspects.length > 0
-    ? `${capitalizeFirstWord(names)} may be worse, but the runs are too noisy to tell.`
-    : `The runs are too noisy to tell whether ${names} got worse.`;
+    ? `${list(first!)} may be worse, but the runs are too noisy to tell.`
+    : `The runs are too noisy to tell whether ${list(lowerFigureName(first!))} got worse.`;
 }
 
 /** Whether a comparison was interrupted before base and head had each completed a round. */
@@ -124,12 +125,14 @@ function explainVerdict(result: CompareResult): (string | undefined | false)[] {
     const figures = rowsThatAre("worse", result).filter(({ metric }) => metric);
     return [
       verdict === "broke" && figures.length > 0 && `Also, ${describeRows(figures)}.`,
+      verdict === "regressed" && describeConsequence(rowsThatAre("worse", result)),
       describeTrendBeginning(result),
     ];
   }
   const old = correctness.filter(({ change, base }) => change === "remained" && base !== "accepted").length;
   const remaining = old > 0 && `${plural(old, "failure")} of the base ${old === 1 ? "remains" : "remain"}.`;
-  if (status === "passed" && verdict !== "inconclusive") return [remaining];
+  if (status === "passed" && verdict !== "inconclusive")
+    return [describeConsequence(rowsThatAre("better", result)), remaining];
   const outcome =
     status === "passed"
       ? "It passes (exit code 0) because of --allow-inconclusive."

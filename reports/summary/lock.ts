@@ -180,14 +180,14 @@ function twice({ ranTwice, fenced }: TrialResult): string {
   return `. As a result, ${plural(ranTwice, "job")} ran twice, which the duplicate counts exclude${fenced ? "" : ". Only fencing tokens prevent this"}`;
 }
 
-/** Reports how many duplicates the redelivery check and each lock prevented. */
+/** Reports how many duplicates the "already done?" check and each lock prevented. */
 export function describePreventedDuplicates(result: LockResult): string[] {
   const control = mainBaseline(result);
   const literal = result.arms.find(isBaselineWithoutDoneCheck);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
     sentences.push(
-      `The redelivery check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
+      `The "already done?" check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
     );
   }
   for (const { arm, jobs } of result.removed.byLock) {
@@ -370,6 +370,10 @@ interface ArmTitle {
 
 export function lockOrBaselineTitle(arm: NamedArm): ArmTitle {
   const role =
-    arm.role === "lock" ? "with lock" : isBaselineWithoutDoneCheck(arm) ? "no lock, no redelivery check" : "no lock";
+    arm.role === "lock"
+      ? "with lock"
+      : isBaselineWithoutDoneCheck(arm)
+        ? 'no lock, without "already done?"'
+        : "no lock";
   return { role, name: escapeAndTruncate(arm.name, 40) };
 }

@@ -118,9 +118,7 @@ function recommendTtls(
     const point = points.find(({ name, value }) => name === arm && value === ttlMs);
     if (!point) return [];
     const [step, waitMs] = [formatSweepStep("ttl", point.value), point.leases?.crashWait.maxMs];
-    const wait = waitMs
-      ? `, and a job waits up to ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)} after a crash`
-      : "";
+    const wait = waitMs ? `, and a job waits up to ${formatDuration(waitMs)} after a crash` : "";
     return index === 0
       ? `Use ${step} with ${nameArm(point)}. Then no lease expires early${wait}.`
       : `With ${nameArm(point)}, ${step} is enough${wait}.`;

@@ -56,6 +56,13 @@ export function useReportPages() {
     const file = join(folder, `${name}.html`);
     await mkdir(dirname(file), { recursive: true });
     await writeFile(file, text);
+    return await openFile(file, options);
+  }
+
+  async function openFile(
+    file: string,
+    options: BrowserContextOptions = {},
+  ): Promise<{ page: Page; troubles: string[] }> {
     const tab = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
     const page = await tab.newPage();
     const troubles: string[] = [];
@@ -82,5 +89,5 @@ export function useReportPages() {
     return violations.filter(({ impact }) => impact === "serious" || impact === "critical").map(inWords);
   }
 
-  return { open, openText, close, findSeriousFaults };
+  return { open, openText, openFile, close, findSeriousFaults };
 }

@@ -110,13 +110,16 @@ function seriesStepMs(loadMs: number): number {
 /** The greatest number of points in a chart. */
 const MAX_POINTS = 600;
 
+/** How many duplicates of one point keep their own time, for the marks in the chart. */
+const MAX_TIMED_DUPLICATES = 5;
+
 /** Builds a round's time series of job counts and acquire latency, from the start of the load to the last event. */
 function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
   const { round, loadStartNs, loadNs } = facts;
   const stepOf = (atNs: number) => Math.max(0, Math.floor((atNs - loadStartNs) / 1e6 / stepMs));
   const offered = tally(plannedArrivalsNs(facts.index), stepOf);
   const achieved = tally(facts.completedNs, stepOf);
-  const duplicates = tally(facts.repeatedNs, stepOf);
+  const duplicates = Map.groupBy(facts.repeatedNs, stepOf);
   const acquires = new Map<number, number[]>();
   for (const { atNs, tookNs } of facts.acquires) {
     const step = stepOf(atNs);
@@ -129,7 +132,11 @@ function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
     round,
     offered: offered.get(step) ?? 0,
     achieved: achieved.get(step) ?? 0,
-    duplicates: duplicates.get(step) ?? 0,
+    duplicates: duplicates.get(step)?.length ?? 0,
+    duplicatesAtMs: duplicates
+      .get(step)
+      ?.slice(0, MAX_TIMED_DUPLICATES)
+      .map((atNs) => Math.round((atNs - loadStartNs) / 1e5) / 10),
     ...acquireBand(acquires.get(step) ?? []),
   }));
 }

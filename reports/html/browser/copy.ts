@@ -1,11 +1,16 @@
 // The button that copies a command. A command that names this run's folder gets the path that the folder has now.
 import { setUpMatchingElements } from "./dom.ts";
 
-/** Replaces the run's path on the machine that made it with the folder of this page, if the page is still in the run's folder. */
+/**
+ * Replaces the run's path on the machine that made it with the folder of this page, whatever that is called now. A page that was
+ * renamed, or bundled with others, is no longer in its run's folder.
+ */
 function relocate(command: string): string {
   const id = document.querySelector("main")?.dataset.run;
-  const folder = /^(.*)\/report\.html$/.exec(decodeURIComponent(location.pathname))?.[1];
-  if (location.protocol !== "file:" || !id || !folder?.endsWith(`/${id}`)) return command;
+  const here = /^(.*)\/report\.html$/.exec(decodeURIComponent(location.pathname))?.[1];
+  if (location.protocol !== "file:" || !id || here === undefined || document.querySelector(".bundled")) return command;
+  // The report of a further finding lies in a subfolder of the run.
+  const folder = here.includes(`/${id}/`) ? `${here.split(`/${id}/`)[0]}/${id}` : here.replace(/\/finding-\d+$/, "");
   return command.replace(/'[^']*'|\S+/g, (word) => {
     const inner = word.split(id)[1]?.replace(/'$/, "");
     return inner === undefined ? word : `'${`${folder}${inner}`.replaceAll("'", `'\\''`)}'`;

@@ -27,6 +27,9 @@ function makeButton(text: string, title: string, onClick: () => void): HTMLEleme
 setUpMatchingElements(".timeline", (box) => {
   const svg = box.querySelector("svg")!;
   const endMs = Number(box.dataset.end);
+  const rounds = box.dataset.rounds
+    ? { lengthMs: Number(box.dataset.round), numbers: box.dataset.rounds.split(" ") }
+    : undefined;
   const events = queryAllElements("[data-ms]", box.parentElement!);
   const ticks = svg.querySelector<SVGElement>(".ticks")!;
   const [top, bottom] = [Number(ticks.dataset.top), Number(ticks.dataset.bottom)];
@@ -70,6 +73,8 @@ setUpMatchingElements(".timeline", (box) => {
     const span = clamp(wantedSpan, 0.02, 100);
     from = clamp(start, 0, 100 - span);
     to = from + span;
+    // The browser computes every dash of a line, even far outside the window. At a high zoom, that takes seconds.
+    box.classList.toggle("is-magnified", span < 10);
     for (const { shape, name, place } of movable)
       shape.setAttribute(name, `${name === "width" ? (place * 100) / span : toScreen(place)}%`);
     for (const part of queryAllElements(".stretched", svg))
@@ -80,13 +85,18 @@ setUpMatchingElements(".timeline", (box) => {
 
   function drawTicks(): void {
     ticks.textContent = "";
-    const count = Math.max(2, widthPx() / (box.dataset.round ? 65 : 110));
-    for (const [ms, text] of listAxisTicks(msAt(from), msAt(to), count, Number(box.dataset.round) || undefined)) {
+    const count = Math.max(2, widthPx() / (rounds ? 65 : 110));
+    for (const [ms, text] of listAxisTicks(msAt(from), msAt(to), count, rounds)) {
       const x = toScreen(placeOf(ms));
       if (x < 0 || x > 100) continue;
       const anchor = x < 4 ? "start" : x > 94 ? "end" : "middle";
       addShape(ticks, "line", { class: "grid", x1: `${x}%`, x2: `${x}%`, y1: top, y2: bottom });
       addShape(ticks, "text", { class: "tick", x: `${x}%`, y: bottom + 15, "text-anchor": anchor }).append(text);
+    }
+    // A round is labelled at its start, so name the round whose start is out of view.
+    if (rounds && msAt(from) > 0) {
+      const name = `round ${rounds.numbers[Math.floor(msAt(from) / rounds.lengthMs)]}`;
+      addShape(ticks, "text", { class: "tick", x: 0, y: bottom + 31 }).append(name);
     }
   }
 
@@ -140,7 +150,10 @@ setUpMatchingElements(".timeline", (box) => {
     const place = placeOfEvent(item);
     if (scrolls && (place < from || place > to)) show(place - (to - from) / 2, to - from);
     else drawCursor();
+    if (scrolls) revealNote();
   }
+
+  const revealNote = (): void => note.scrollIntoView({ block: "nearest" });
 
   function chooseNearest(place: number): void {
     const reach = events[0]?.tagName === "TR" ? 101 : ((to - from) * 14) / widthPx();
@@ -184,6 +197,7 @@ setUpMatchingElements(".timeline", (box) => {
     svg.addEventListener(type, () => {
       draggedPlace = undefined;
     });
+  svg.addEventListener("pointerup", ({ pointerType }) => pointerType === "touch" && revealNote());
   svg.addEventListener("pointermove", (event) => {
     if (draggedPlace === undefined) point(event);
     else show(from + draggedPlace - placeAt(event), to - from);

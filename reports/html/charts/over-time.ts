@@ -47,7 +47,9 @@ export function drawRunTimeChart(
   loadMs: number,
 ): Markup {
   if (arms.every(({ arm }) => arm.series.length === 0)) return html``;
-  const binned = arms.map(({ arm }) => downsampleTimeSeries(arm, steps));
+  // All panels share the rows of one table, so they need the same intervals.
+  const stepMs = Math.max(...arms.map(({ arm }) => chooseStepMs(arm, steps)));
+  const binned = arms.map(({ arm }) => binTimeSeries(arm, stepMs));
   const time = runTime(binned, loadMs);
   const values = arms.flatMap(({ arm }) => dotsOf(arm).flatMap(({ points }) => points.map(([, , tookMs]) => tookMs)));
   const kinds = [...new Set(faults.map(({ name }) => name))].slice(0, maxKinds);
@@ -70,19 +72,20 @@ export function drawRunTimeChart(
       : "",
   );
   const isDrawn = (wanted: Outcome) => arms.some(({ arm }) => dotsOf(arm).some(({ outcome }) => outcome === wanted));
+  const hasRounds = time.rounds.length > 1;
   const legend: LegendEntry[] = [
-    ...arms.map(({ label, series }) => ({ label: truncateChartLabel(label, 30), swatch: lineSwatch(series) })),
+    ...arms.map(({ label, series }) => ({ label: truncateChartLabel(label, 34), swatch: lineSwatch(series) })),
     ...arms
       .filter(({ arm }) => dotsOf(arm).length > 0)
       .map(({ label, series }) => ({
-        label: `granted by ${truncateChartLabel(label, 30)}, after this long (log scale)`,
+        label: `granted by ${truncateChartLabel(label, 34)}, after this long (log scale)`,
         swatch: dot("granted", series),
       })),
     ...(["refused", "failed"] as const).filter(isDrawn).map((outcome) => ({ label: outcome, swatch: dot(outcome) })),
     { label: "a job began to run a second time", swatch: dot("again") },
     ...faultLegend(faults),
   ];
-  return html`<figure>${legendList(legend)}<div class="timeline" data-end="${time.place.endMs}"${time.rounds.length > 1 && html` data-round="${time.roundMs}"`}><svg height="${bottom + 20}" role="img" aria-label="The run over time: acquires, jobs that ran twice, throughput and faults"><g class="ticks" data-top="0" data-bottom="${bottom}">${ticks}</g><g class="moves">${panels.map(({ moving }) => moving)}${rates.moving}</g>${panels.map(({ fixed }) => fixed)}${rates.fixed}</svg></div>${chartDataTable("over-time", "The run over time", tableOf(arms, binned, time))}</figure>`;
+  return html`<figure>${legendList(legend)}<div class="timeline" data-end="${time.place.endMs}"${hasRounds && html` data-round="${time.roundMs}" data-rounds="${time.rounds.join(" ")}"`}><svg height="${bottom + (hasRounds ? 36 : 20)}" role="img" aria-label="The run over time: acquires, jobs that ran twice, throughput and faults"><g class="ticks" data-top="0" data-bottom="${bottom}">${ticks}</g><g class="moves">${panels.map(({ moving }) => moving)}${rates.moving}</g>${panels.map(({ fixed }) => fixed)}${rates.fixed}</svg></div>${chartDataTable("over-time", "The run over time", tableOf(arms, binned, time))}</figure>`;
 }
 
 interface RunTime {
@@ -92,16 +95,23 @@ interface RunTime {
   place: TimeScale;
   /** Converts a time within a round to the chart's time axis, on which the rounds are placed end to end. */
   at(round: number, ms: number): number;
+  stepMs: number;
+  /** The start of each interval that the chart's table has a row for. */
+  intervals: readonly Pick<SeriesPoint, "round" | "atMs">[];
 }
 
 function runTime(binned: readonly Binned[], loadMs: number): RunTime {
   const points = binned.flatMap(({ points: all }) => all);
   const rounds = [...new Set(points.map(({ round }) => round))].sort((a, b) => a - b);
-  const last = points.reduce((latest, { atMs }) => Math.max(latest, atMs), 0) + (binned[0]?.stepMs ?? 0);
+  const stepMs = binned[0]?.stepMs ?? 0;
+  const last = points.reduce((latest, { atMs }) => Math.max(latest, atMs), 0) + stepMs;
+  const intervals = [...new Map(points.map((point) => [`${point.round}:${point.atMs}`, point])).values()];
   const roundMs = Math.max(loadMs, last);
   return {
     rounds,
     roundMs,
+    stepMs,
+    intervals: intervals.sort((a, b) => a.round - b.round || a.atMs - b.atMs),
     place: timeScale(rounds.length * roundMs),
     at: (round, ms) => rounds.indexOf(round) * roundMs + Math.min(roundMs, Math.max(0, ms)),
   };
@@ -134,16 +144,24 @@ function drawArm(
     );
     return html`<path class="call ${outcome}" d="${validatedSvgPathData(marks.join(""))}"/>`;
   });
-  const again = arm.series
-    .filter(({ duplicates }) => duplicates > 0)
-    .map(({ round, atMs }) => `M${x(time, round, atMs)} ${bottom - top}v-14`);
+  const again = arm.series.flatMap((point) => drawDuplicates(point, arm.seriesStepMs, time, bottom));
   const twice = arm.jobs.duplicated;
   const said =
     arm.jobs.offered === 0 ? "" : twice === 0 ? "none ran twice" : `${formatNumber(twice)} ran twice or more`;
   return {
-    moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g><path class="call again" d="${validatedSvgPathData(again.join(""))}"/>`)}`,
-    fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${truncateChartLabel(label, 30)}<tspan class="label" dx="8">${said}</tspan></text>`,
+    moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g>`)}${again}`,
+    fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${truncateChartLabel(label, 34)}<tspan class="label" dx="8">${said}</tspan></text>`,
   };
+}
+
+/** Marks when each second run began, and links the mark to its interval's row. A result without those times gets one mark. */
+function drawDuplicates(point: SeriesPoint, seriesStepMs: number, time: RunTime, bottom: number): Markup[] {
+  if (point.duplicates === 0) return [];
+  const row = time.intervals.findLastIndex(({ round, atMs }) => round === point.round && atMs <= point.atMs);
+  return (point.duplicatesAtMs ?? [point.atMs + seriesStepMs / 2]).map((ms) => {
+    const at = time.place.at(time.at(point.round, ms));
+    return html`<line class="call again" x1="${at}" x2="${at}" y1="${bottom}" y2="${bottom - 14}" data-n="${row + 1}"/>`;
+  });
 }
 
 /** Plots completed jobs per second, with one line for each lock or baseline. */
@@ -227,13 +245,14 @@ function tableOf(arms: readonly LockChartSeries[], binned: readonly Binned[], ti
   const found = binned.map(({ points }) => new Map(points.map((point) => [`${point.round}:${point.atMs}`, point])));
   const heads = arms.flatMap(({ arm, label }) => [
     `${label}: done`,
-    "twice",
+    "ran twice",
     ...(arm.role === "lock" ? ["acquire p50", "slowest"] : []),
   ]);
-  const rows = (binned[0]?.points ?? []).map(({ round, atMs }) => ({
-    ms: time.at(round, atMs),
+  const rows = time.intervals.map(({ round, atMs }) => ({
+    // The pointer selects the row with the nearest time. From the middles, that is the interval under the pointer.
+    ms: time.at(round, atMs + time.stepMs / 2),
     cells: [
-      `round ${round}, ${formatDuration(atMs)}`,
+      `round ${round}, ${formatDuration(atMs)} to ${formatDuration(atMs + time.stepMs)}`,
       ...arms.flatMap(({ arm }, index) => {
         const point = found[index]?.get(`${round}:${atMs}`);
         const acquire = [formatMs(point?.acquireP50Ms), formatMs(point?.acquireMaxMs)];
@@ -253,17 +272,22 @@ interface Binned {
   stepMs: number;
 }
 
-/**
- * Downsamples a time series to at most `most` steps over all rounds. When several steps become one, their counts are added.
- * Quantiles cannot be added: the step then has the median of the P50 values, and the highest of the other quantiles, so that nothing
- * looks better than it was.
- */
-export function downsampleTimeSeries(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: number): Binned {
+type TimeSeries = Pick<ArmResult, "series" | "seriesStepMs">;
+
+/** The length of a step that gives at most `most` steps over all rounds. */
+export function chooseStepMs(arm: TimeSeries, most: number): number {
   const rounds = new Set(arm.series.map(({ round }) => round)).size;
   const lastMs = arm.series.reduce((latest, { atMs }) => Math.max(latest, atMs), 0) + arm.seriesStepMs;
   const perRound = Math.max(1, Math.floor(most / Math.max(1, rounds)));
   const factor = Math.max(1, Math.ceil(lastMs / arm.seriesStepMs / perRound));
-  const stepMs = niceFactor(factor) * arm.seriesStepMs;
+  return niceFactor(factor) * arm.seriesStepMs;
+}
+
+/**
+ * When several steps become one, their counts are added. Quantiles cannot be added: the step then has the median of the p50
+ * values, and the highest of the other quantiles, so that nothing looks better than it was.
+ */
+export function binTimeSeries(arm: TimeSeries, stepMs: number): Binned {
   const groups = groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);
   return { points: [...groups.values()].map((group) => merge(group, stepMs)), stepMs };
 }

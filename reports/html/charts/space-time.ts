@@ -1,5 +1,6 @@
 import { elideCommonPrefix } from "../../../harness/results/common-start.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../../harness/results/converge-schema.ts";
+import { sum } from "../../../harness/statistics/sums.ts";
 import {
   changesOfStep,
   clockLabel,
@@ -14,7 +15,11 @@ import { html, type Markup, sanitizeName, truncateChartLabel } from "../markup.t
 
 const maxDrawnSteps = 60;
 const maxChanges = 2;
+/** A row has room for three lines of text. Each further line adds to its height, as the classes `lines-N` of the style do. */
 const rowHeight = 62;
+const lineHeight = 18;
+const MESSAGE_LINE_LENGTH = 70;
+const MAX_MESSAGE_LENGTH = 3 * MESSAGE_LINE_LENGTH - 10;
 const LONGEST_LANE_NAME = 14;
 /** The vertical offset, in px, from the top of a diagram row to the middle of its first line of text. */
 const rowMiddle = 14;
@@ -40,11 +45,13 @@ export function drawSpaceTime(failure: ConvergeFailure, regionIds: readonly stri
   const nameOf = (region: number) => truncateChartLabel(regionIds[region] ?? String(region), LONGEST_LANE_NAME);
   // Make each region's column wide enough for its name, at about 7 px per character.
   const laneWidth = Math.max(50, ...regions.map((region) => 8 + 7 * nameOf(region).length));
+  const topOf = (row: number) =>
+    headHeight + row * rowHeight + lineHeight * sum(rows.slice(0, row), (one) => countLines(failure, one) - 3);
   const layout: Layout = {
     x: (region) => 1 + (regions.indexOf(region) + 0.5) * laneWidth,
-    y: (row) => headHeight + row * rowHeight + rowMiddle,
+    y: (row) => topOf(row) + rowMiddle,
   };
-  const [width, height] = [2 + regions.length * laneWidth, headHeight + count * rowHeight];
+  const [width, height] = [2 + regions.length * laneWidth, topOf(count)];
   const lanes = regions.map(
     (region) =>
       html`<g class="${colour(region)}"><line class="region-line" x1="${layout.x(region)}" x2="${layout.x(region)}" y1="${headHeight - 6}" y2="${height}"/><text class="label strong on" x="${layout.x(region)}" y="12" text-anchor="middle">${nameOf(region)}</text></g>`,
@@ -70,17 +77,40 @@ function touchedRegions(rows: readonly DisplayedScheduleStep[], failed: number):
   return [...new Set([...touched, failed])].sort((a, b) => a - b);
 }
 
-function stepItem(failure: ConvergeFailure, { step, index }: DisplayedScheduleStep, number: number): Markup {
+/** A step's message. One that is too long is cut around the field or the value that the step changed. */
+function showMessage(failure: ConvergeFailure, { step, index }: DisplayedScheduleStep): string | undefined {
+  const { content, brief = content } = step;
+  const message = content !== undefined && content.length <= MAX_MESSAGE_LENGTH ? content : brief;
+  if (message === undefined || message.length <= MAX_MESSAGE_LENGTH) return message;
+  const sought = changesOfStep(failure, index).flatMap(({ place, after }) => [
+    formatReplicaValue(after),
+    place.split(".").at(-1)!,
+  ]);
+  const at = sought.map((text) => message.indexOf(text)).find((place) => place > 0) ?? 0;
+  const from = Math.max(0, Math.min(at - MESSAGE_LINE_LENGTH, message.length - MAX_MESSAGE_LENGTH));
+  const to = from + MAX_MESSAGE_LENGTH;
+  return `${from > 0 ? "…" : ""}${message.slice(from, to)}${to < message.length ? "…" : ""}`;
+}
+
+function countLines(failure: ConvergeFailure, row: DisplayedScheduleStep): number {
+  const changes = Math.min(maxChanges, changesOfStep(failure, row.index).length);
+  return Math.max(3, 1 + changes + Math.ceil((showMessage(failure, row)?.length ?? 0) / MESSAGE_LINE_LENGTH));
+}
+
+function stepItem(failure: ConvergeFailure, row: DisplayedScheduleStep, number: number): Markup {
+  const { step, index } = row;
   const clock = clockLabel(step);
   const refused =
     step.refused !== undefined && html` <span class="quiet">refused: ${sanitizeName(step.refused)}</span>`;
   const text = html`<span class="n">${number}</span> ${sanitizeName(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}`;
   // A message's raw content comes last, so that it does not push the changed values out of a row.
-  const content = step.content !== undefined && html`<br><code class="quiet">${sanitizeName(step.content, 90)}</code>`;
+  const message = showMessage(failure, row);
+  const content = message !== undefined && html`<br><code class="quiet">${message}</code>`;
+  const lines = countLines(failure, row);
   if (index === failure.failedAt)
     return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}${content}</li>`;
   const changes = changesOfStep(failure, index).slice(0, maxChanges);
-  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${sanitizeName(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}${content}</li>`;
+  return html`<li${lines > 3 && html` class="lines-${lines}"`} data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${sanitizeName(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}${content}</li>`;
 }
 
 function expectation(failure: ConvergeFailure, text: Markup | string): Markup {

@@ -108,3 +108,33 @@ describe("faults around a finding", () => {
     expect(faultsDuringFinding(lockResult(), finding)).toEqual([]);
   });
 });
+
+it.each([
+  ["whose start is before the excerpt", [["heal", 40]], [[0, 40]]],
+  ["whose end is after it", [["inject", 40]], [[40, 100]]],
+  [
+    "that occurs twice",
+    [
+      ["heal", 10],
+      ["inject", 40],
+      ["heal", 60],
+    ],
+    [
+      [0, 10],
+      [40, 60],
+    ],
+  ],
+  ["that does not last", [["inject", 40, false]], [[40, 40]]],
+])("the band of a fault %s follows its events", (_, events, expected) => {
+  const faults = events.map(([outcome, ms, lasts]) => ({
+    op: "fault",
+    outcome,
+    atNs: ms * 1e6,
+    worker: 0,
+    detail: { id: "f1", lasts },
+  }));
+  const [first, last] = [0, 100e6].map((atNs) => ({ op: "ack", atNs, worker: 1 }));
+  expect(
+    layOutWorkerTimeline([first, ...faults, last] as never).faults.map(({ fromMs, toMs }) => [fromMs, toMs]),
+  ).toEqual(expected);
+});

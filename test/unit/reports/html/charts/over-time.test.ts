@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { downsampleTimeSeries } from "../../../../../reports/html/charts/over-time.ts";
+import { binTimeSeries, chooseStepMs } from "../../../../../reports/html/charts/over-time.ts";
 import { lockResult } from "../../../../fixtures/results/lock-result.ts";
 
 describe("downsampling a time series", () => {
@@ -7,7 +7,7 @@ describe("downsampling a time series", () => {
   if (lock === undefined) throw new Error("the fixture has a lock arm");
 
   it("downsampling a chart's time series preserves the total counts and the worst p99", () => {
-    const { points, stepMs } = downsampleTimeSeries(lock, 30);
+    const { points, stepMs } = binTimeSeries(lock, chooseStepMs(lock, 30));
     const sum = (list: { offered: number }[]) => list.reduce((total, { offered }) => total + offered, 0);
     expect(points.length).toBeLessThanOrEqual(30);
     expect(stepMs).toBe(1000);
@@ -18,6 +18,6 @@ describe("downsampling a time series", () => {
   });
 
   it("downsampling a chart's time series leaves a short series alone", () => {
-    expect(downsampleTimeSeries(lock, 100_000).points).toEqual(lock.series);
+    expect(binTimeSeries(lock, chooseStepMs(lock, 100_000)).points).toEqual(lock.series);
   });
 });
