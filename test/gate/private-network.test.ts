@@ -123,12 +123,18 @@ createServer((_, response) => {
     chmodSync(join(cwd, "bin/unshare"), 0o755);
     const env = { PATH: `${cwd}/bin:${process.env.PATH}`, HOLDFAST_WITHOUT_PROC: "1" };
     const flags = ["--workers", "1", "--faults", "none", "--postgres", "schema.sql", "--tests", "node tests.mjs"];
-    const { exitCode, stderr } = await execa("node", [bin, "app", ...flags, ...words], { cwd, env, reject: false });
-    return { exitCode, said: stderr.replaceAll(/\s+/g, " "), calls: provider.connections };
+    const { exitCode, all } = await execa("node", [bin, "app", ...flags, ...words], {
+      cwd,
+      env,
+      reject: false,
+      all: true,
+    });
+    return { exitCode, said: all.replaceAll(/\s+/g, " "), calls: provider.connections };
   }
 
-  test("a Node service runs, with external hosts blocked", async () => {
-    expect(await search("--", "node", "server.mjs")).toMatchObject({ exitCode: 0, calls: 0 });
+  test("a Node service runs with external hosts blocked, and a swallowed refusal is not passed", async () => {
+    const said = expect.stringMatching(/UNKNOWN.*pay\.example:\d+, which the sandbox blocked.*--scenario/);
+    expect(await search("--", "node", "server.mjs")).toMatchObject({ exitCode: 2, said, calls: 0 });
   });
 
   test("a non-Node service is rejected, because it could reach real providers", async () => {

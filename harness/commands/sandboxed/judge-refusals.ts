@@ -14,6 +14,10 @@ const PROPERTY = "what the sandbox refused";
 /** The properties of locks and replicas that an unexpected error can break. It cannot make two holders overlap, or replicas diverge. */
 const BROKEN_BY_AN_ERROR = /^(no crash|progress|jobs|renewal)\b/;
 
+const STUB_ADVICE = "An HTTP server can get a stub instead, under `services` in a --scenario file.";
+
+const isOfService = ({ kind }: Result): boolean => kind === "app" || kind === "simulation";
+
 /** The text of each file in a run's `output` folders. */
 function* readOutputs(folder: string, isOutput = false): Generator<string> {
   for (const entry of listFolder(folder)) {
@@ -28,16 +32,19 @@ export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: 
   const settings = currentSandbox();
   if (!settings) return result;
   const printed = readOutputs(runFolder).flatMap((text) => inferRefusedWrites(text, settings));
-  return applyRefusals(result, explainRefusals([...readRefusals(settings), ...printed], cwd, settings));
+  const refusals = [...readRefusals(settings), ...printed];
+  const mayStub =
+    isOfService(result) && refusals.some(({ action, target }) => action === "connect" && target[0] !== "/");
+  return applyRefusals(result, [...explainRefusals(refusals, cwd, settings), ...(mayStub ? [STUB_ADVICE] : [])]);
 }
 
 /** A pass becomes UNKNOWN, and so does a failure that a refusal may have caused. @param explained one line for each refusal */
 export function applyRefusals<Judged extends Result>(result: Judged, explained: readonly string[]): Judged {
-  const { kind, status, statusReason, properties = [] } = result;
+  const { status, statusReason, properties = [] } = result;
   if (explained.length === 0 || status === "interrupted") return result;
   const message = explained.join(" ");
   // In a service, an error may skip a step or cause a retry, and so break any property.
-  const isService = kind === "app" || kind === "simulation";
+  const isService = isOfService(result);
   const isInDoubt = (row: Property) => isNewViolation(row) && (isService || BROKEN_BY_AN_ERROR.test(row.name));
   const doubt = "The sandbox may have caused this failure.";
   const judged: Property[] = [
