@@ -18,6 +18,7 @@ const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
 const longest = [
+  "long/platforms/debian-13",
   "long/hopeless",
   "long/scenarios-real",
   "long/hopeless-real",
