@@ -3,6 +3,7 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { toSentence } from "../../results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
+import { SCENARIO_NOT_REACHED_PREFIX } from "../checks/as-planned.ts";
 import { type LockScenarioCell, type MatrixCellOutcome, type MatrixLock, whyNotApplicable } from "./cells.ts";
 
 export type MatrixMeta = Pick<
@@ -53,10 +54,12 @@ export function assembleMatrixResult({
   const failing = cells.filter(
     (cell) => cell.isDefect || (failOn.includes(cell.verdict) && familyOf(cell) !== "broken"),
   );
-  // A cell without a verdict matters only if it could have failed the run. Otherwise the matrix is a survey.
+  // A cell without a verdict matters only if it could have failed the run. Otherwise the matrix is a survey. Some locks can never
+  // reach a case's situation, such as a timeout of their client, so that is only listed.
+  const couldFail = (cell: MatrixCell) =>
+    familyOf(cell) === "own" || (failOn.length > 0 && familyOf(cell) !== "broken");
   const undecided = cells.filter(
-    (cell) =>
-      cell.verdict === "unknown" && (familyOf(cell) === "own" || (failOn.length > 0 && familyOf(cell) !== "broken")),
+    (cell) => cell.verdict === "unknown" && couldFail(cell) && !cell.reason.startsWith(SCENARIO_NOT_REACHED_PREFIX),
   );
   const status = statusOf({
     interrupted,

@@ -123,6 +123,7 @@ describe("the result of a matrix", () => {
       statusReason:
         "No cell reached a verdict, such as a in one: A situation that this test requires did not occur: the sky fell.",
     });
+    expect(assemble({ ...whole, "a~one~1": unknown, "a~two~1": unknown }).status).toBe("passed");
     const nothing = assembleMatrixResult({
       locks: [locks[1]!],
       scenarios: [scenarios[1]!],
