@@ -1,4 +1,4 @@
-import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "../../harness/jobs/situations.ts";
+import { type DefaultFaultName, getSituation, REAL_RUN_FAULTS } from "../../harness/jobs/situations.ts";
 import { code, table } from "./markdown.ts";
 
 interface Explanation {
@@ -11,7 +11,7 @@ const LOCKING = "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-l
 const PODS = "https://kubernetes.io/docs/concepts/workloads/pods/pod-termination/";
 const SENTINEL = "https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/";
 
-const explanations: Record<DefaultFaultName, Explanation> = {
+const explanations: Partial<Record<DefaultFaultName, Explanation>> = {
   refuse: {
     effect: "for 30 s, connections are closed and refused",
     source:
@@ -100,16 +100,15 @@ const explanations: Record<DefaultFaultName, Explanation> = {
 };
 
 export function defaultFaultsSection(): string {
-  const rows = DEFAULT_FAULTS.map((name) => {
-    const { effect, source } = explanations[name];
-    const { runners = ["timed"], inSearch, isRare } = getSituation(name);
-    const ways = [...runners, inSearch && "virtual"].filter(Boolean).join(", ");
+  const rows = REAL_RUN_FAULTS.map((name) => {
+    const { effect, source } = explanations[name]!;
+    const { runners = ["timed"], isSimulated, isRare } = getSituation(name);
+    const ways = [...runners, isSimulated && "virtual"].filter(Boolean).join(", ");
     return [code(name), ways, effect, isRare ? `only some setups: ${source}` : source];
   });
   return [
     "## Default faults of `harness app`",
-    "`--only-faults` and `--skip-faults` take these names. [The table of situations](app.md#situations) explains stepped and timed tests.",
+    "`--only-faults` and `--skip-faults` take these names, and [more with `--virtual`](commands.md#modes). [The table of situations](app.md#situations) explains stepped and timed tests.",
     table(["fault", "tested", "effect in a real run", "cause in production"], rows),
-    "`redis-kill` loses all data in `harness app` and in manual fault plans. In the searches of `harness explore`, Redis comes back with its data.",
   ].join("\n\n");
 }

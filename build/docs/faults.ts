@@ -1,12 +1,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
-import { LOCK_SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
+import { effectOf, LOCK_SEARCH_FAULTS } from "../../harness/contracts/command-fault.ts";
 import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
-import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS, type SearchFault } from "../../harness/contracts/search-faults.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
-import { listDefaultFaultsImplementedBy } from "../../harness/jobs/situations.ts";
 import { defaultFaultsSection } from "./default-faults.ts";
-import { code, definitions, page, sentence, table } from "./markdown.ts";
+import { code, definitions, page, sentence } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;
 const USUAL_TARGETS: Record<string, string[]> = {
@@ -25,25 +24,27 @@ export function faultsPage(): string {
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
       ),
       defaultFaultsSection(),
-      shortForms(),
+      searchFaultsSection(),
       "## Faults in a lock search",
       `\`harness explore --lock\` injects these faults, which \`--skip-faults\` can disable: ${LOCK_SEARCH_FAULTS.map(code).join(", ")}.`,
     ],
   );
 }
 
-function shortForms(): string {
+function searchFaultsSection(): string {
+  const list = (isListed: (fault: SearchFault) => unknown) =>
+    COMMAND_FAULTS.filter((name) => isListed(SEARCH_FAULTS[name]))
+      .map(code)
+      .join(", ");
   return [
     "## Faults in a simulation",
-    "`harness explore FILE --faults` and `defineSimulation` accept the short names below. The search chooses which command each fault hits, and the fault's " +
-      "duration, shown here as 30 ms. The third column gives the name that selects the fault in `harness app --virtual`.",
-    table(
-      ["short name", "closest equivalent in the fault language", "`--only-faults`", "note"],
-      COMMAND_FAULTS.map((name) => [
-        code(name),
-        code(writeFault({ name, ms: 30 })),
-        listDefaultFaultsImplementedBy(name).map(code).join(", "),
-        SEARCH_FAULTS[name].differs ?? "",
+    "A search chooses each fault's moment and duration, but a name means what it means in a plan. `harness explore FILE` injects " +
+      `${list(({ isOptional }) => !isOptional)}. \`--faults\` and \`defineSimulation\` can also name ${list(({ isOptional }) => isOptional)}.`,
+    "These faults exist only in searches:",
+    definitions(
+      COMMAND_FAULTS.filter((name) => SEARCH_FAULTS[name].isOnlyInSearch).map((name) => [
+        name,
+        sentence(effectOf({ name, ms: 30 })),
       ]),
     ),
   ].join("\n\n");

@@ -82,15 +82,12 @@ export function effectOf({
 }
 
 /** The fault in the fault language, without its place: `redis-kill(emptied=no, for=30ms)`. Without `ms`, it has no length. */
-export function writeFault({ name: short, ms }: FaultVariant): string {
-  const { name = short, parameters = [], ms: length } = SEARCH_FAULTS[short].written;
-  const all = length === undefined || ms === undefined ? parameters : [...parameters, `${length}=${ms}ms`];
-  return all.length === 0 ? name : `${name}(${all.join(", ")})`;
+export function writeFault({ name, ms }: FaultVariant): string {
+  const [bare, ...fixed] = name.split(/[()]/).filter(Boolean);
+  const { parameters = [], ms: length } = SEARCH_FAULTS[name].written;
+  const all = [...fixed, ...parameters, ...(length === undefined || ms === undefined ? [] : [`${length}=${ms}ms`])];
+  return all.length === 0 ? name : `${bare}(${all.join(", ")})`;
 }
-
-/** The same, after the search's own name if that is another one: `lose-reply as reset-after-apply`. */
-export const nameFault = (fault: FaultVariant): string =>
-  `${SEARCH_FAULTS[fault.name].written.name ? `${fault.name} as ` : ""}${writeFault(fault)}`;
 
 /** What happens in a fault at a moment, as a whole clause. Undefined: this fault needs a command. */
 export function describeAtMoment({ name, at: { process }, ms = 0 }: CommandFault): string | undefined {
@@ -102,7 +99,8 @@ export function describeAtMoment({ name, at: { process }, ms = 0 }: CommandFault
     "worker-terminate": ofProcess,
     "worker-stop": ofProcess,
     partition: ofProcess,
-    "redis-kill": `Redis went down for ${length}`,
+    "redis-kill(emptied=no)": `Redis went down for ${length}`,
+    refuse: `Redis went down for ${length}`,
     "postgres-restart": `PostgreSQL went down for ${length}`,
   };
   return clauses[name];

@@ -29,17 +29,21 @@ export interface SearchFault {
   isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
   effect(variant: { length: string; isBack: boolean; isBefore: boolean; isInside?: boolean }): string;
-  /** The same fault in the fault language. `ms` names the parameter that takes the length or the step. */
-  written: { name?: string; parameters?: readonly string[]; ms?: string };
-  /** What the fault language cannot say. */
-  differs?: string;
+  /** The parameters that the search chooses, in the fault language. `ms` names the one that takes the length or the step. */
+  written: { parameters?: readonly string[]; ms?: string };
+  /** True if a fault plan has no fault of this name. */
+  isOnlyInSearch?: true;
+  /**
+   * The fault as a clause, as in "A job is lost if Redis is out of memory". With it, `harness app --virtual --only-faults` accepts
+   * a fault that has no row in the table of situations.
+   */
+  when?: string;
 }
 
-const KEEPS_KEYS =
-  "In a search, Redis keeps its keys but loses its script cache. In a fault plan that you write, this fault deletes all keys by default.";
-const ONLY_IN_SEARCH = "Not available in fault plans. A simulation injects this fault only if `faults` lists it.";
-
-/** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
+/**
+ * A name here means what it means in a fault plan. A search chooses only the moment and the parameters. A server fault that
+ * `AimedFaults` does not implement is injected as a plan would inject it. Add new entries last: the order decides what a seed draws.
+ */
 const table = {
   "worker-kill": {
     varies: "side",
@@ -56,11 +60,10 @@ const table = {
     written: { ms: "delay" },
   },
   "delay-reply": { varies: "length", effect: ({ length }) => `the reply came ${length} late`, written: { ms: "base" } },
-  "lose-reply": {
+  "reset-after-apply": {
     command: "unanswered",
     effect: () => "the command was executed, but the connection broke before the reply",
-    written: { name: "reset-after-apply" },
-    differs: "In a fault plan that you write, this fault leaves the connection open but unresponsive.",
+    written: {},
   },
   reset: {
     // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
@@ -68,7 +71,6 @@ const table = {
     command: "lost",
     effect: () => "the connection broke before the command arrived",
     written: { parameters: ["for=1ms"] },
-    differs: "The search breaks only the command's connection, not the process's other connections.",
   },
   "worker-terminate": { effect: () => "got SIGTERM", written: { parameters: [`grace=${GRACE_MS / 1_000}s`] } },
   partition: {
@@ -76,26 +78,24 @@ const table = {
     effect: ({ length }) => `was cut off from the network for ${length}`,
     written: { ms: "for" },
   },
-  "redis-kill": {
+  "redis-kill(emptied=no)": {
     refusesConnections: true,
     varies: "length",
     command: "lost if for Redis",
     effect: ({ length }) => `Redis went down for ${length} before the command arrived`,
-    written: { parameters: ["emptied=no"], ms: "for" },
-    differs: KEEPS_KEYS,
+    written: { ms: "for" },
+    when: "Redis is down for a while",
   },
   "redis-restart": {
     refusesConnections: true,
     effect: () => "Redis answered, and restarted with its keys",
-    written: { name: "redis-kill", parameters: ["emptied=no", `for=${DOWN_MS}ms`] },
-    differs: KEEPS_KEYS,
+    written: {},
   },
   "redis-failover": {
     refusesConnections: true,
     losesWrite: true,
     effect: () => "Redis answered, and failed over to a replica that lacked this command",
     written: { parameters: ["lag=1ms"] },
-    differs: `In a virtual-time search, this failover needs no replica: Redis loses the writes made between the targeted command and its reply, and refuses connections for ${DOWN_MS} ms.`,
   },
   "worker-clock": {
     varies: "direction",
@@ -107,12 +107,14 @@ const table = {
     needs: "memory",
     effect: ({ length }) => `Redis was out of memory (OOM) for ${length}`,
     written: { ms: "for" },
+    when: "Redis is out of memory",
   },
   "redis-read-only": {
     varies: "extremes",
     needs: "write",
     effect: ({ length }) => `Redis was a replica (READONLY) for ${length}`,
     written: { ms: "for" },
+    when: "Redis is read-only",
   },
   "redis-loading": {
     varies: "extremes",
@@ -120,7 +122,6 @@ const table = {
     command: "lost",
     effect: ({ length }) => `Redis restarted before the command arrived, and loaded its keys (LOADING) for ${length}`,
     written: { ms: "for" },
-    differs: "In virtual time, a fault plan only makes Redis reply LOADING, and does not close connections.",
   },
   "redis-script-flush": { needs: "hash", effect: () => "Redis had forgotten its scripts (NOSCRIPT)", written: {} },
   "reset-handshake": {
@@ -128,16 +129,13 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were reset in their handshake",
     written: { parameters: [`for=${DOWN_MS}ms`] },
-    differs:
-      "In a virtual-time search, each broken connection's first reconnection attempt is reset, no matter when it happens.",
   },
   "replica-lag": {
     varies: "length",
     needs: "replicated",
     effect: ({ length }) => `the replicas fell behind for ${length}`,
-    written: { name: "partition", parameters: ["target=node:2-node:1"], ms: "for" },
-    differs:
-      "In a virtual-time search, this fault delays every replica of the server that receives the targeted command.",
+    written: { ms: "for" },
+    isOnlyInSearch: true,
   },
   "postgres-restart": {
     refusesConnections: true,
@@ -152,21 +150,21 @@ const table = {
     command: "lost",
     effect: () => "PostgreSQL closed this connection (57P01) before the statement ran",
     written: {},
-    differs: ONLY_IN_SEARCH,
+    isOnlyInSearch: true,
   },
   "postgres-cancel": {
     isOptional: true,
     needs: "table",
     effect: () => "the statement was cancelled (57014), as after a statement_timeout",
     written: {},
-    differs: ONLY_IN_SEARCH,
+    isOnlyInSearch: true,
   },
   "postgres-conflict": {
     isOptional: true,
     needs: "table",
     effect: () => "the statement failed with a serialization failure (40001)",
     written: {},
-    differs: ONLY_IN_SEARCH,
+    isOnlyInSearch: true,
   },
   "close-handshake": {
     isOptional: true,
@@ -174,16 +172,14 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were closed in their handshake",
     written: {},
-    differs: `${ONLY_IN_SEARCH} It is \`reset-handshake\` with an orderly close, as when a server shuts down.`,
+    isOnlyInSearch: true,
   },
-  "managed-failover-closed": {
+  "managed-failover(old=closed)": {
     isOptional: true,
     needs: "redis",
     effect: () =>
       "Redis failed over without changing its address: open connections got UNBLOCKED or READONLY, and were closed",
-    written: { name: "managed-failover", parameters: ["old=closed"] },
-    differs:
-      "Connections that remain on the old primary are closed when the fault ends. A simulation injects this fault only if `faults` lists it.",
+    written: {},
   },
   "managed-failover": {
     isOptional: true,
@@ -191,13 +187,41 @@ const table = {
     effect: () =>
       "Redis failed over without changing its address: open connections stayed on the demoted primary (READONLY)",
     written: {},
-    differs: "A simulation injects this fault only if `faults` lists it.",
+  },
+  refuse: {
+    isOptional: true,
+    refusesConnections: true,
+    varies: "length",
+    command: "lost if for Redis",
+    effect: ({ length }) => `Redis went down for ${length} before the command arrived`,
+    written: { ms: "for" },
+  },
+  "redis-misconf": {
+    isOptional: true,
+    varies: "extremes",
+    needs: "write",
+    effect: ({ length }) => `Redis could not write to its disk (MISCONF) for ${length}`,
+    written: { ms: "for" },
+    when: "Redis cannot write to its disk",
   },
 } satisfies Record<string, SearchFault>;
 
 export type CommandFaultName = keyof typeof table;
 export const SEARCH_FAULTS: Readonly<Record<CommandFaultName, SearchFault>> = table;
 export const COMMAND_FAULTS = Object.keys(table) as readonly CommandFaultName[];
+
+/** The names that searches used before 0.12, when they meant something else than in a fault plan. */
+export const RENAMED_FAULTS: ReadonlyMap<unknown, CommandFaultName> = new Map([
+  ["lose-reply", "reset-after-apply"],
+  ["redis-kill", "redis-kill(emptied=no)"],
+  ["managed-failover-closed", "managed-failover(old=closed)"],
+]);
+
+/** The error message for an old name. Undefined for any other value. */
+export const describeRenamedFault = (name: unknown): string | undefined =>
+  RENAMED_FAULTS.has(name)
+    ? `the fault that searches called ${name} is now ${RENAMED_FAULTS.get(name)}, as in a fault plan`
+    : undefined;
 
 /** What becomes of the command at which the fault strikes. Undefined: it passes. */
 export function fateOfCommand(

@@ -1,37 +1,23 @@
 import type { NeededCommand } from "../redis/topologies/external.ts";
 import type { FaultDefinition } from "./fault.ts";
 import { networkFaults } from "./proxy/network/registry.ts";
-import { redisClock, redisFaketime } from "./redis/clocks.ts";
-import { redisEviction, redisFlush, redisScriptFlush } from "./redis/lost-keys.ts";
-import { redisDiskFull, redisMaxclients, redisMisconf, redisOom, redisReadOnly } from "./redis/refusals.ts";
+import { clockFaults } from "./redis/clocks.ts";
+import { lostKeyFaults } from "./redis/lost-keys.ts";
+import { refusalFaults } from "./redis/refusals.ts";
 import { redisReshard } from "./redis/reshard.ts";
-import { redisFailover, redisKill, redisLoading, redisPowerLoss, redisRestart } from "./redis/restarts.ts";
-import { redisBusy, redisClientPause, redisPause, redisSleep, redisSlow } from "./redis/stalls.ts";
+import { restartFaults } from "./redis/restarts.ts";
+import { redisPause, stallFaults } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
 
 /** The faults that act on Redis servers. `harness/simulation/servers/server-faults.ts` defines how each is simulated. */
 export const serverFaults = {
   "redis-pause": redisPause,
-  "redis-kill": redisKill,
-  "redis-restart": redisRestart,
-  "redis-power-loss": redisPowerLoss,
-  "redis-loading": redisLoading,
-  "redis-failover": redisFailover,
+  ...restartFaults,
   "redis-reshard": redisReshard,
-  "redis-clock": redisClock,
-  "redis-faketime": redisFaketime,
-  "redis-client-pause": redisClientPause,
-  "redis-sleep": redisSleep,
-  "redis-slow": redisSlow,
-  "redis-busy": redisBusy,
-  "redis-flush": redisFlush,
-  "redis-script-flush": redisScriptFlush,
-  "redis-eviction": redisEviction,
-  "redis-oom": redisOom,
-  "redis-disk-full": redisDiskFull,
-  "redis-misconf": redisMisconf,
-  "redis-read-only": redisReadOnly,
-  "redis-maxclients": redisMaxclients,
+  ...clockFaults,
+  ...stallFaults,
+  ...lostKeyFaults,
+  ...refusalFaults,
 } satisfies Record<string, FaultDefinition>;
 
 export type ServerFaultName = keyof typeof serverFaults;

@@ -1,6 +1,6 @@
 // The table of situations: everything that the test of jobs does to a program. The plan, `--dry-run`, `--only-faults`, the titles of
 // findings, the report and the reference all come from it. Its keys are the names of the default faults.
-import type { CommandFaultName } from "../contracts/search-faults.ts";
+import { COMMAND_FAULTS, type CommandFaultName, SEARCH_FAULTS } from "../contracts/search-faults.ts";
 
 /** `stepped` puts one job through a situation step by step, and compares it with control runs. `timed` injects a fault while many jobs run. */
 export type Runner = "stepped" | "timed";
@@ -12,34 +12,40 @@ export interface Situation {
   runners?: readonly Runner[];
   /** True if the situation is a stub's fault, or is judged by the calls that stubs receive. */
   needsStubs?: true;
-  /** The simulated faults that bring the situation about under `--virtual`. Absent if it needs real processes. */
-  inSearch?: readonly CommandFaultName[];
+  /** True if `--virtual` tests the situation, with the search's fault of the same name. */
+  isSimulated?: true;
   isRedisOnly?: true;
   /** True if only some production setups have the situation. Unless the user names it, harm in it is UNKNOWN, and simulations skip it. */
   isRare?: true;
 }
 
+const onlySimulated = (when: string): Situation => ({ when, runners: [], isSimulated: true });
+
 /** Do not reorder the rows: their order determines which faults a seed selects. */
 const SITUATIONS = {
-  // Refused connections are simulated with `redis-kill`, because the simulated Redis keeps its data while it is down.
-  refuse: { when: "its servers refuse connections", inSearch: ["redis-kill"] },
-  "reset-handshake": { when: "new connections are reset", inSearch: ["reset-handshake", "close-handshake"] },
-  "redis-restart": { when: "Redis restarts", inSearch: ["redis-restart"], isRedisOnly: true },
+  refuse: { when: "its servers refuse connections", isSimulated: true },
+  "reset-handshake": { when: "new connections are reset", isSimulated: true },
+  "close-handshake": onlySimulated("new connections are closed"),
+  "redis-restart": { when: "Redis restarts", isSimulated: true, isRedisOnly: true },
   "postgres-restart": {
-    when: "PostgreSQL restarts or aborts a statement",
-    inSearch: ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"],
+    when: "PostgreSQL restarts",
+    isSimulated: true,
   },
+  "postgres-close": onlySimulated("PostgreSQL closes a connection"),
+  "postgres-cancel": onlySimulated("PostgreSQL cancels a statement"),
+  "postgres-conflict": onlySimulated("a statement has a serialization failure"),
   "drop-idle": { when: "idle connections are reset" },
-  "delay-request": { when: "a command arrives late", inSearch: ["delay-request"] },
-  "receiver-hang": { when: "the receiver of its effect hangs", inSearch: ["delay-reply"] },
+  "delay-request": { when: "a command arrives late", isSimulated: true },
+  "receiver-hang": { when: "the receiver of its effect hangs" },
+  "delay-reply": onlySimulated("a reply arrives late"),
   "managed-failover(old=closed)": {
     when: "Redis fails over and closes its connections",
-    inSearch: ["managed-failover-closed"],
+    isSimulated: true,
     isRedisOnly: true,
   },
   "managed-failover": {
     when: "Redis fails over and keeps its connections",
-    inSearch: ["managed-failover"],
+    isSimulated: true,
     isRedisOnly: true,
     isRare: true,
   },
@@ -47,16 +53,17 @@ const SITUATIONS = {
   "redis-reshard": { when: "the cluster moves slots", isRedisOnly: true },
   // Killing a real Redis loses all its data, which happens only in deployments without persistence.
   "redis-kill": { when: "Redis restarts without its data", isRedisOnly: true, isRare: true },
-  "worker-clock": { when: "a worker's clock is wrong", inSearch: ["worker-clock"] },
+  "worker-clock": { when: "a worker's clock is wrong", isSimulated: true },
   "worker-terminate": {
     when: "its worker gets SIGTERM",
     runners: ["stepped", "timed"],
-    inSearch: ["worker-terminate"],
+    isSimulated: true,
   },
-  "worker-stop": { when: "its worker is paused", inSearch: ["worker-stop"] },
-  "worker-kill": { when: "its worker crashes", runners: ["stepped", "timed"], inSearch: ["worker-kill"] },
-  reset: { when: "a connection breaks", inSearch: ["reset", "lose-reply"] },
-  partition: { when: "a reply arrives late", inSearch: ["partition", "delay-reply"] },
+  "worker-stop": { when: "its worker is paused", isSimulated: true },
+  "worker-kill": { when: "its worker crashes", runners: ["stepped", "timed"], isSimulated: true },
+  reset: { when: "a connection breaks", isSimulated: true },
+  "reset-after-apply": onlySimulated("a connection breaks"),
+  partition: { when: "a reply arrives late", isSimulated: true },
   "redis-pause": { when: "Redis hangs", isRedisOnly: true },
   redeliver: { when: "it is delivered twice", runners: ["stepped"] },
   "provider-error": { when: "the provider refuses a call", runners: ["stepped"], needsStubs: true },
@@ -66,18 +73,24 @@ const SITUATIONS = {
   "claim-race": { when: "two workers claim it at the same time", runners: ["stepped"] },
 } satisfies Record<string, Situation>;
 
-export type DefaultFaultName = keyof typeof SITUATIONS;
+export type DefaultFaultName = keyof typeof SITUATIONS | CommandFaultName;
+
+/** The faults of searches that have no row, and that `--virtual` injects only if the user names them. */
+const namedOnly = COMMAND_FAULTS.flatMap((name): [string, Situation][] => {
+  const { when } = SEARCH_FAULTS[name];
+  return when === undefined ? [] : [[name, { ...onlySimulated(when), isRare: true }]];
+});
+const situations = new Map<string, Situation>([...Object.entries(SITUATIONS), ...namedOnly]);
 
 /** The names that `--only-faults` and `--skip-faults` take. */
-export const DEFAULT_FAULTS = Object.keys(SITUATIONS) as [DefaultFaultName, ...DefaultFaultName[]];
+export const DEFAULT_FAULTS = [...situations.keys()] as [DefaultFaultName, ...DefaultFaultName[]];
 
 /** Looks up a row. A fault of the user's own `--faults` may have none, and is then described by its name. */
 export const getSituation = (name: string): Situation =>
-  Object.hasOwn(SITUATIONS, name) ? SITUATIONS[name as DefaultFaultName] : { when: `the fault ${name} is injected` };
+  situations.get(name) ?? { when: `the fault ${name} is injected` };
 
 export const canRun = (name: string, runner: Runner): boolean =>
   (getSituation(name).runners ?? ["timed"]).includes(runner);
 
-/** Lists the default faults that are implemented with the given virtual-time fault. */
-export const listDefaultFaultsImplementedBy = (part: string): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch?.some((other) => other === part));
+export const REAL_RUN_FAULTS = DEFAULT_FAULTS.filter((name) => canRun(name, "timed") || canRun(name, "stepped"));
+export const SIMULATED_FAULTS = DEFAULT_FAULTS.filter((name) => getSituation(name).isSimulated) as CommandFaultName[];

@@ -8,6 +8,7 @@ import { convergeResultSchema } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
+import { renameFaultsOfResult } from "./migrate/fault-names.ts";
 import { migrateResult } from "./migrate/result.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
 import { describeJsonFileKind } from "./stored-document.ts";
@@ -50,7 +51,7 @@ export function parseResult(text: string, source: string): Result {
       { code: "NEWER_RESULT" },
     );
   }
-  const parsed = resultSchema.safeParse(value);
+  const parsed = resultSchema.safeParse(renameFaultsOfResult(value));
   if (parsed.success) return migrateResult(parsed.data);
   throw broken(source, `${describeSchemaIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }

@@ -135,9 +135,11 @@ const GUARANTEE_KINDS: Readonly<Record<string, string>> = { lost: "lost work", t
 /** Maps a violation kind of `harness app` (`lost`, `twice`) to the name of its check. */
 export const checkNameOfViolationKind = (kind: string): string | undefined => GUARANTEE_KINDS[kind];
 
+export const isGuaranteeKind = (kind: string): boolean => Object.values(GUARANTEE_KINDS).includes(kind);
+
 export const appFindingKey = ({ check, property = check, fault }: AppResult["findings"][number]): FindingKey => ({
   property,
-  kind: Object.values(GUARANTEE_KINDS).find((kind) => kind === check),
+  kind: isGuaranteeKind(check) ? check : undefined,
   faults: fault === undefined ? undefined : fault === null ? [] : [fault],
 });
 

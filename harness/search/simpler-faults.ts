@@ -6,8 +6,9 @@ const DELAYS = ["delay-request", "delay-reply"] as const;
 /** For each fault, the simpler faults that have part of its effect. The relation has no cycles, so shrinking terminates. */
 const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
   partition: DELAYS,
-  "redis-kill": ["reset", "delay-request"],
-  "redis-loading": ["reset", "delay-request", "redis-kill"],
+  refuse: ["reset", "delay-request"],
+  "redis-kill(emptied=no)": ["reset", "delay-request"],
+  "redis-loading": ["reset", "delay-request", "redis-kill(emptied=no)"],
   "redis-failover": ["redis-restart"],
   "reset-handshake": ["reset"],
   "close-handshake": ["reset"],

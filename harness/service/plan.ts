@@ -156,6 +156,8 @@ export const appPlanSchema = z.object({
   startWithinMs: z.number().optional(),
   /** What the user has stated instead of guesses, by their names. */
   assume: z.record(z.string(), z.boolean()).optional(),
+  /** Absent before 0.12, when some fault names in `given` had other meanings. */
+  hasOneFaultList: z.literal(true).optional(),
   /** What the user gave, for `harness replay`: the options by their names in code, and the words after `--`. */
   given: z.object({ options: z.record(z.string(), z.array(z.string())), command: z.array(z.string()) }).optional(),
 });

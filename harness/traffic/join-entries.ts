@@ -9,7 +9,7 @@ export const BLOCKING_REDIS_COMMAND = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*
 /** Matches a command whose arguments were abbreviated for display by `abbreviateRedisCommand`. */
 const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
 
-const hasLostReply = ({ fault }: RecordedTimelineEntry): boolean => fault === effectOf({ name: "lose-reply" });
+const hasLostReply = ({ fault }: RecordedTimelineEntry): boolean => fault === effectOf({ name: "reset-after-apply" });
 
 /** Merges each command's timeline entry with its fault and its immediate reply, and marks resent commands. */
 export const mergeRelatedTimelineEntries = (entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] =>

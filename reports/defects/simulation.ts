@@ -2,8 +2,8 @@
 
 import { ATOMIC, CLAIMED_ONCE, IDEMPOTENT, MISSED_TICKS, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
+import { SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
 import { titleJobHarm } from "../../harness/jobs/findings.ts";
-import { listDefaultFaultsImplementedBy } from "../../harness/jobs/situations.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { identifyCounterexample } from "../../harness/results/tested.ts";
 import { formatStackFrame, isUserCode } from "../evidence/source.ts";
@@ -80,7 +80,7 @@ function titleHarm({ kind, schedule: { faults } }: SimulationCounterexample): st
   if (faults.some(({ meanwhile }) => meanwhile)) return undefined;
   return titleJobHarm(
     kind,
-    faults.map(({ name }) => listDefaultFaultsImplementedBy(name).at(-1) ?? name),
+    faults.map(({ name }) => name),
   );
 }
 
@@ -121,6 +121,7 @@ function describeDiscovery(
   const sentences = [
     ...steps,
     !isApp &&
+      !faults.some(({ name }) => SEARCH_FAULTS[name].isOnlyInSearch) &&
       faults.some((fault) => writeFault(fault) !== fault.name) &&
       `The schedule as a fault plan: ${faults.map(writeFault).join(", ")}`,
     foundAfter &&

@@ -38,7 +38,8 @@ function describeEntry(entry: TimelineEntry, isMarked: boolean): DefectStep[] {
   const step = { atMs, actor, place };
   if (kind === "violation") return [];
   if (kind === "output") return [{ ...step, text: `prints "${text}"` }];
-  if (kind === "life" && /^redis-kill\(.*\) is over$/.test(text)) return [{ atMs, actor: "", text: "Redis is back" }];
+  if (kind === "life" && /^(redis-kill|refuse)\(.*\) is over$/.test(text))
+    return [{ atMs, actor: "", text: "Redis is back" }];
   if (kind === "life") return [{ ...step, text: text.replace(/^worker-stop\(.*\) is over$/, "resumes") }];
   const event = Object.values(ORDINARY_EVENTS).find((clause) => (fault ?? text).includes(`${clause} before`));
   if (kind === "fault") return [{ ...step, isFault: event === undefined, text: describeFaultEntry(entry) }];

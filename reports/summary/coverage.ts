@@ -1,5 +1,4 @@
 // Describes a simulation search's coverage, so that a reader can judge what a pass is worth.
-import { nameFault } from "../../harness/contracts/command-fault.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import type { ReportSection } from "../document.ts";
@@ -66,15 +65,6 @@ function describeCommands({ covered, isApp, shards }: SimulationResult): string 
     `Without faults, the processes send ${plural(commands, "command")} ${isApp ? "while they work" : "during sim.run"}.`,
     `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
     `${shards ? "The shard that got furthest" : "It"} reached ${plural(branches, "different pair")} of successive commands.`,
-    ...(faults ? [`The kinds of faults: ${faults.map((name) => nameKind(name, isApp)).join(", ")}.`] : []),
+    ...(faults ? [`The kinds of faults: ${faults.map((name) => escapeAndTruncate(name, 40)).join(", ")}.`] : []),
   ].join(" ");
-}
-
-/** Returns a fault's display name. A name that this version does not know, as a stored result may have, is shown as it is. */
-function nameKind(stored: string, isApp = false): string {
-  // For `harness app`, show `worker-terminate` as it is. Its display name assumes a simulation's shutdown grace period, which is
-  // shorter.
-  if (isApp && stored === "worker-terminate") return stored;
-  const name = COMMAND_FAULTS.find((known) => known === stored);
-  return name ? nameFault({ name }) : escapeAndTruncate(stored, 40);
 }

@@ -2,6 +2,7 @@ import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, expect, test } from "vitest";
+import { renameFaultsOfResult } from "../../harness/results/migrate/fault-names.ts";
 import {
   CRASH_STEPS,
   commandOf,
@@ -34,7 +35,9 @@ async function resultOf(cwd: string, ...args: string[]) {
 
 async function expectToOpenWhole(cwd: string, folder: string) {
   const stored = json(cwd, folder, "result.json");
-  expect(await resultOf(cwd, "report", folder, "--reporter", "html,markdown,junit")).toMatchObject(stored);
+  expect(await resultOf(cwd, "report", folder, "--reporter", "html,markdown,junit")).toMatchObject(
+    renameFaultsOfResult(stored),
+  );
   return stored;
 }
 

@@ -35,7 +35,15 @@ export async function recordWarmSearches({ work, find }: Recorder): Promise<void
   await find(join(WARM, "scenario-race"), [...scenario, ...race]);
   await find(join(WARM, "tests-race"), ["app", "--seed", "7", "--tests", `node ${tests}`, ...race]);
   await find(join(WARM, "scenario-half-done"), [
-    ...[...scenario, "--only-faults", "reset", "--recover-within", "1s", "--postgres", "scenario/many-uses.sql"],
+    ...[
+      ...scenario,
+      "--only-faults",
+      "reset,reset-after-apply",
+      "--recover-within",
+      "1s",
+      "--postgres",
+      "scenario/many-uses.sql",
+    ],
     ...["--", "node", "scenario/no-transaction.mjs"],
   ]);
 }

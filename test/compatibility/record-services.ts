@@ -13,9 +13,18 @@ const search = ["app", "--virtual", "--seed", "7", "--schedules", "400", "--core
 /** Maps each stored folder to the arguments of a failing search. Each search violates a different property. */
 const findings: Readonly<Record<string, readonly string[]>> = {
   "app-twice": [...queue, "--env", "SAFE=1", "--skip-faults", "worker-terminate", ...worker],
-  "app-stuck": [...queue, "--env", "GIVES_UP=1", "--guarantee", "at-most-once", "--only-faults", "reset", ...worker],
+  "app-stuck": [
+    ...queue,
+    "--env",
+    "GIVES_UP=1",
+    "--guarantee",
+    "at-most-once",
+    "--only-faults",
+    "reset,reset-after-apply",
+    ...worker,
+  ],
   "app-never": [...orders, "--never", "stored /orders/5", ...server],
-  "app-rows": [...rows, "--only-faults", "reset", ...server],
+  "app-rows": [...rows, "--only-faults", "reset,reset-after-apply", ...server],
   "app-rows-killed": [...rows, "--only-faults", "worker-kill", ...server],
   "app-late": [...orders, "--answer-within", "2s", "--env", "TIMEOUT_MS=9000", ...server],
 };

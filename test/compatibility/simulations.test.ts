@@ -2,6 +2,7 @@ import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { RECONNECT_MS } from "../../harness/jobs/trial/recovery-bound.ts";
+import { renameSearchFaults } from "../../harness/results/migrate/fault-names.ts";
 import {
   differingRows,
   failuresOfTests,
@@ -49,7 +50,7 @@ describe.each(projects)("simulation counterexamples stored by release $release",
     expect(result).toMatchObject({
       mode: "replay",
       schedules: 1,
-      counterexample: { property, schedule },
+      counterexample: { property, schedule: renameSearchFaults(schedule) },
     });
   });
 

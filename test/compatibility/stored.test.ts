@@ -2,6 +2,7 @@ import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { readEmbeddedResults } from "../../harness/results/in-page.ts";
+import { renameFaultsOfResult } from "../../harness/results/migrate/fault-names.ts";
 import { PAGES, REPLICAS, releases, SIMULATED, unpackEach, WARM } from "./package.ts";
 import { copyAsOtherRun, useProject } from "./use-project.ts";
 
@@ -25,7 +26,7 @@ describe.each(await unpackEach(releases))("files stored by release $release", ({
     writeFileSync(join(cwd, "copy.mjs"), copy);
     await harness("report", ...folders, "--reporter", "terminal,html,markdown,junit,./copy.mjs");
     for (const folder of folders) {
-      expect(json(`${folder}/read.json`), folder).toMatchObject(json(`${folder}/result.json`));
+      expect(json(`${folder}/read.json`), folder).toMatchObject(renameFaultsOfResult(json(`${folder}/result.json`)));
       expect(text(`${folder}/report.html`)).toContain("</html>");
     }
   });

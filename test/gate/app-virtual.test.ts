@@ -89,7 +89,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
   test("finds a duplicate job in the rows of --effect-sql, and a run on real processes counts the same rows as jobs", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--effect-sql", "SELECT url FROM orders"];
-    const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
+    const found = await app(...rows, "--only-faults", "reset,reset-after-apply", "--", "npm start");
     expect(found.result.counterexample.message).toMatch(/^Job \/orders\/\d was done twice/);
     const real = await harness([
       "app",

@@ -88,7 +88,8 @@ const BUGS: readonly Bug[] = [
     situation: {
       topology: "redlock",
       "job-time": "constant(5s)",
-      faults: "redis-restart(target=node:1+node:2, at=1.2s), redis-restart(target=node:3, at=3.2s)",
+      faults:
+        "redis-restart(emptied=yes, target=node:1+node:2, at=1.2s), redis-restart(emptied=yes, target=node:3, at=3.2s)",
     },
     shows: [/^exclusion: broken assumption: .*restart without data/, /^lost: .*unable to achieve a quorum/],
   },

@@ -82,10 +82,10 @@ describe("Redis server faults, as a client sees them", () => {
     impatient.disconnect();
   });
 
-  test("redis-restart and redis-flush let a second client acquire a held lock", async () => {
+  test("redis-restart(emptied=yes) and redis-flush let a second client acquire a held lock", async () => {
     for (const name of ["redis-restart", "redis-flush"]) {
       await hold();
-      await inject(name);
+      await inject(name, name === "redis-restart" ? { emptied: "yes" } : {});
       expect(await client.set("lock:a", "second", "PX", 10_000, "NX")).toBe("OK");
       await single.reset();
     }

@@ -61,7 +61,7 @@ sim.service("pay.example", () => Response.json(++charges));
 sim.spawn("./pay.mjs", { env: { STRIPE_KEY: "SEKRET2" } });
 await sim.run("1s");
 assert.ok(charges <= 1);`,
-      { faults: ["lose-reply"] },
+      { faults: ["reset-after-apply"] },
     ),
   });
   const run = await startHarness(["explore", "pay.sim.mjs", "--seed", "1", "--cores", "1", ...reporters], cwd);

@@ -87,7 +87,7 @@ describe.each(["real", "simulated"])("testRedis() with a %s server", (server) =>
     await client.set("a", "1");
     await redis.fault("redis-kill(emptied=no, for=20ms)");
     expect([await client.get("a"), await client.script("EXISTS", sha)]).toEqual(["1", [0]]);
-    await redis.fault("redis-restart");
+    await redis.fault("redis-restart(emptied=yes)");
     expect(await client.get("a")).toBe(null);
   });
 

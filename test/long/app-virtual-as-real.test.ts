@@ -31,7 +31,15 @@ test.each([
   async (seconds, exitCode) => {
     const late = `setTimeout(async () => {
     console.log((await redis.incr(url)) > 1 ? "BAD" : "", "done", url.slice(1)); }, ${seconds}e3);`;
-    const run = await runProgram(serve(late), ...requests, ...effect, "--never", "BAD", "--only-faults", "reset");
+    const run = await runProgram(
+      serve(late),
+      ...requests,
+      ...effect,
+      "--never",
+      "BAD",
+      "--only-faults",
+      "reset,reset-after-apply",
+    );
     expect([run.exitCode, run.violated]).toEqual([exitCode, exitCode === 1 ? ["never"] : undefined]);
   },
 );
@@ -86,6 +94,13 @@ test("--never treats a carriage return in the program's output as a line break",
 });
 
 test("a virtual-time result lists what it did not test", async () => {
-  const { result } = await runProgram(serve(), ...requests, "--only-faults", "reset", "--never", "BAD");
+  const { result } = await runProgram(
+    serve(),
+    ...requests,
+    "--only-faults",
+    "reset,reset-after-apply",
+    "--never",
+    "BAD",
+  );
   expect(result.leftOut.join("; ")).toMatch(/Node's own warnings/);
 });

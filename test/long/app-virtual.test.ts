@@ -25,7 +25,16 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
         response.end();
       }).listen(process.env.PORT);`,
     );
-    const search = ["--virtual", "--json", "--seed", "1", "--schedules", "12", "--only-faults", "reset"];
+    const search = [
+      "--virtual",
+      "--json",
+      "--seed",
+      "1",
+      "--schedules",
+      "12",
+      "--only-faults",
+      "reset,reset-after-apply",
+    ];
     const { result } = await harness([
       "app",
       ...search,
@@ -57,7 +66,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
 
   test("finds one stuck worker although the other does all the work", async () => {
     const { app } = project();
-    const once = [...queue, "--guarantee", "at-most-once", "--only-faults", "reset"];
+    const once = [...queue, "--guarantee", "at-most-once", "--only-faults", "reset,reset-after-apply"];
     const stuck = await app(...once, "--env", "GIVES_UP=1", ...worker);
     expect(stuck.violated).toEqual(["recovery"]);
     expect(stuck.result.counterexample.schedule.faults).toHaveLength(1);
@@ -229,7 +238,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "server.mjs"), "utf8");
     writeFileSync(join(cwd, "aborts.mjs"), `${source}\nredis.on("close", () => process.abort());`);
-    const crashed = await app(...orders, "--only-faults", "reset", "--", "node aborts.mjs");
+    const crashed = await app(...orders, "--only-faults", "reset,reset-after-apply", "--", "node aborts.mjs");
     expect(crashed.result.counterexample).toMatchObject({
       property: "no crash",
       message: expect.stringContaining("SIGABRT"),
@@ -244,7 +253,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
   test("lets --check read the --postgres rows, as real runs do", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--check", "node check.mjs"];
-    const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
+    const found = await app(...rows, "--only-faults", "reset,reset-after-apply", "--", "npm start");
     expect(found.result.counterexample.message).toMatch(/two rows for \/orders\/\d/);
     expect((await harness(["replay", "--real", "--json"])).violated).toEqual(["check"]);
     const real = await harness([

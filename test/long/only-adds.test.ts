@@ -1,6 +1,6 @@
 // Adding a fault or a check to a failing command never gives exit code 0.
 import { describe, expect, test, vi } from "vitest";
-import { DEFAULT_FAULTS } from "../../harness/jobs/situations.ts";
+import { REAL_RUN_FAULTS } from "../../harness/jobs/situations.ts";
 import { runMailer } from "../support/run-worker-test.ts";
 
 vi.setConfig({ testTimeout: 900_000 });
@@ -20,7 +20,7 @@ describe.each([
   ["plain http", "redeliver"],
   ["plain unchecked", "provider-error"],
 ])("the worker '%s', which fails %s,", (traits, fault) => {
-  const others = DEFAULT_FAULTS.filter((other) => other !== fault && !NOT_APPLICABLE.includes(other));
+  const others = REAL_RUN_FAULTS.filter((other) => other !== fault && !NOT_APPLICABLE.includes(other));
   test.each([[], ...others.map((other) => ["--only-faults", other]), ...CHECKS])(
     "fails with %s %s",
     async (...added) => {

@@ -22,7 +22,15 @@ createServer(async ({ url }, response) => {
 };
 
 async function run(...flags) {
-  const options = ["--tests", "node tests.mjs", "--only-faults", "reset", "--recover-within", "12s", ...flags];
+  const options = [
+    "--tests",
+    "node tests.mjs",
+    "--only-faults",
+    "reset,reset-after-apply",
+    "--recover-within",
+    "12s",
+    ...flags,
+  ];
   const { routes, stderr, said } = await makeService(FILES).run(...options);
   expect(routes, said).toHaveLength(3);
   const failed = routes.filter(({ grade }) => grade === "wrong data").map(({ route }) => route);

@@ -139,7 +139,7 @@ for (let attempt = 1; ; attempt++) {
     const stub = "{ idempotencyKey: ({ body }) => JSON.parse(body).key, answer: () => Response.json({}) }";
     const scenario = scenarioWith(`observe: ({ client }) => client()("/paid"), services: { "pay.example": ${stub} }`);
     const files = { "server.mjs": serverWith(handler), "s.mjs": `export default ${scenario};` };
-    const { text, exitCode } = await run(files, ["--only-faults", "reset"]);
+    const { text, exitCode } = await run(files, ["--only-faults", "reset,reset-after-apply"]);
     expect(text).toContain(expected);
     expect(exitCode).toBe(code);
   },

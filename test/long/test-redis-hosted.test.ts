@@ -72,7 +72,7 @@ describe.each(["real", "simulated"])("testRedis() with a %s server", (server) =>
     await redis.fault("refuse");
     expect(await firstError({ port: redis.port, host: redis.host, tls })).toContain("ECONNREFUSED");
     await redis.reset();
-    await redis.fault("redis-restart");
+    await redis.fault("redis-restart(emptied=yes)");
     expect(await client.incr("orders")).toBe(1);
   });
 
@@ -111,7 +111,7 @@ describe.each([{}, { password: "secret" }, login])(
       for (const command of commands) await client.call(...command.split(" "));
       await redis.reset();
       expect(await listUsers(clientOf(redis))).toEqual(users);
-      await redis.fault("redis-restart");
+      await redis.fault("redis-restart(emptied=yes)");
       expect(await listUsers(clientOf(redis))).toEqual(users);
     });
   },

@@ -7,7 +7,7 @@ import { leftoversOf } from "../support/run-harness.ts";
 
 test("data that only an expiring lock protects fails, unless pauses are ruled out", async () => {
   const { play } = makeService();
-  const options = [...FIXED, "--skip-faults", "reset,worker-kill"];
+  const options = [...FIXED, "--skip-faults", "reset,reset-after-apply,worker-kill"];
   expect((await play("locked", ...options)).exitCode).toBe(1);
   expect((await play("locked", ...options, "--skip-faults", "worker-stop")).exitCode).toBe(0);
 });

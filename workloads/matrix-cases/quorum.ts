@@ -103,7 +103,7 @@ export const nodeAmnesia = splitView({
     "One of five nodes restarts without its data while a partition lets two clients reach different majorities of the nodes",
   correctLock:
     "Redlock assumes that a node that lost its data stays down for longer than the TTL, so no lock is safe without fencing tokens",
-  fault: "redis-restart(target=node:3, at=1.2s)",
+  fault: "redis-restart(emptied=yes, target=node:3, at=1.2s)",
   faultName: "redis-restart",
 });
 

@@ -50,7 +50,13 @@ export async function validateAppOptions(
   await rejectUnsupportedRun(await listUnmetModeRequirements(mode, requested), mode, requested);
 
   const { shard: _, ...stored } = given;
-  return { mode, options, command, context, plan: { ...plan, given: { options: stored, command: [...command] } } };
+  return {
+    mode,
+    options,
+    command,
+    context,
+    plan: { ...plan, hasOneFaultList: true, given: { options: stored, command: [...command] } },
+  };
 }
 
 const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";

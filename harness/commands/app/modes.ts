@@ -1,9 +1,8 @@
 // Defines the modes of `harness app`. The help, option validation, `--dry-run`, `init --ci` and
 // docs/reference/commands.md all use this table.
 
-import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import type { appOptions } from "../../jobs/options.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "../../jobs/situations.ts";
+import { type DefaultFaultName, REAL_RUN_FAULTS, SIMULATED_FAULTS } from "../../jobs/situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { listScenarioFaults } from "../../races/search/faults.ts";
 
@@ -113,11 +112,8 @@ const ONLY_FOR_SIMULATIONS: UnsupportedOptionGroup = {
   mayBeConfigured: true,
 };
 
-const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch?.some((part) => parts.includes(part)));
-
-const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getSituation(name).inSearch);
-const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
+const listActionFaults = (testbed: "virtual" | "warm"): DefaultFaultName[] =>
+  SIMULATED_FAULTS.filter((name) => listScenarioFaults(testbed).includes(name));
 
 /**
  * The modes of `harness app`. Searches default to few workers and jobs: each one slows every schedule, and two workers suffice for a
@@ -132,7 +128,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [ONLY_FOR_SEARCHES],
     needs: ["reachableTicks"],
     defaults: {},
-    faults: DEFAULT_FAULTS,
+    faults: REAL_RUN_FAULTS,
     runner: "trials",
   },
   {
@@ -143,7 +139,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     refuses: [NOT_IN_VIRTUAL_TIME, ONLY_FOR_REAL_PROCESSES, ONLY_FOR_OUTAGES],
     needs: ["nodeCommands", "visibleWork"],
     defaults: { workers: "2", jobs: "4" },
-    faults: VIRTUAL_FAULTS,
+    faults: SIMULATED_FAULTS,
     runner: "virtualSearch",
   },
   {
@@ -161,7 +157,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     ],
     needs: [],
     defaults: { workers: "2" },
-    faults: [...findFaultsWith(listScenarioFaults("warm")), "redeliver"],
+    faults: [...listActionFaults("warm"), "redeliver"],
     runner: "warmSearch",
   },
   {
@@ -179,7 +175,7 @@ export const APP_RUN_MODES: readonly AppRunMode[] = [
     ],
     needs: ["nodeCommands"],
     defaults: { workers: "2" },
-    faults: VIRTUAL_ACTION_FAULTS,
+    faults: listActionFaults("virtual"),
     runner: "virtualSearch",
   },
 ];

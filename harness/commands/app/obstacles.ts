@@ -5,7 +5,6 @@ import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { appOptions } from "../../jobs/options.ts";
 import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../jobs/outages/ticks.ts";
-import { listDefaultFaultsImplementedBy } from "../../jobs/situations.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
 import { explainFixedClock } from "../../service/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../service/plan.ts";
@@ -53,16 +52,11 @@ export function listRejectedOptionsOfGroup(
 
 export function listUnsupportedFaults(mode: AppRunMode, given: RawAppOptions): UnsupportedRunReason[] {
   const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !mode.faults.includes(name));
-  return missing.map((name) => {
-    const namesake = listDefaultFaultsImplementedBy(name).find((other) => mode.faults.includes(other));
-    return {
-      problem: `--only-faults ${name} does not work with ${mode.name}.`,
-      remedy: namesake
-        ? `use ${namesake}, which in this mode injects a ${name} that keeps the keys`
-        : `choose among ${mode.faults.join(", ")}`,
-      code: mode.isVirtual ? "NOT_VIRTUAL" : "IMPOSSIBLE",
-    };
-  });
+  return missing.map((name) => ({
+    problem: `--only-faults ${name} does not work with ${mode.name}.`,
+    remedy: `choose among ${mode.faults.join(", ")}`,
+    code: mode.isVirtual ? "NOT_VIRTUAL" : "IMPOSSIBLE",
+  }));
 }
 
 function findFixedClock({ plan, given, cwd }: RequestedRun): UnsupportedRunReason | undefined {

@@ -1,6 +1,6 @@
 import { agentOptions } from "../../agents/options.ts";
 import { LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
-import { COMMAND_FAULTS } from "../../contracts/search-faults.ts";
+import { COMMAND_FAULTS, describeRenamedFault } from "../../contracts/search-faults.ts";
 import {
   durationParser,
   flag,
@@ -114,6 +114,8 @@ export const benchOptions = {
   redisBin: lockOptions.redisBin,
 } as const;
 
+const searchFaultParser = oneOf("none", ...COMMAND_FAULTS);
+
 /** Options of `harness explore`. */
 export const exploreOptions = {
   lock: option({
@@ -150,7 +152,15 @@ export const exploreOptions = {
   seed: option({ group: "Search", type: seedParser, whenAbsent: "random", summary: "Seed for all random choices" }),
   faults: listOption({
     group: "Search",
-    type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
+    type: {
+      ...searchFaultParser,
+      argument: "NAME",
+      parse(text) {
+        const renamed = describeRenamedFault(text.trim());
+        if (renamed) throw new UnitError(`${renamed}.`);
+        return searchFaultParser.parse(text);
+      },
+    },
     whenAbsent: "the faults that the simulation lists, or else all",
     summary: "For a simulation: the faults to inject at its commands",
   }),

@@ -6,11 +6,13 @@ import { describeSchemaIssues, messageOf, UsageError } from "../../core/errors.t
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { readTextFile, refuseLargeFile } from "../../core/text-file.ts";
 import { type AcceptedFinding, describeAffectedJobCount } from "../../results/known.ts";
+import { renameSearchFaults } from "../../results/migrate/fault-names.ts";
 import { writeAtomically } from "../../results/store.ts";
 import {
   COMMANDS_WITH_KNOWN_FINDINGS,
   type CommandWithKnownFindings,
   type IdentifiedFinding,
+  isGuaranteeKind,
 } from "../../results/tested.ts";
 
 const SCHEMA = "harness.known/1";
@@ -94,7 +96,14 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
     : knownFindingsFileSchema;
   const parsed = exact.safeParse(value);
   if (!parsed.success) throw refused(describeSchemaIssues(parsed.error));
-  return { document, entries: (parsed.data.findings || []).flatMap(splitByFault) };
+  return { document, entries: (parsed.data.findings || []).flatMap(splitByFault).map(renameFaults) };
+}
+
+/** The faults of a timed trial came from a fault plan, so their names are unchanged. Its finding has no kind, or that of a delivery guarantee. */
+function renameFaults(entry: AcceptedFinding): AcceptedFinding {
+  const { command, kind } = entry;
+  const isOfTrial = command === "app" && (kind === undefined || isGuaranteeKind(kind));
+  return isOfTrial ? entry : renameSearchFaults(entry, command === "app --virtual");
 }
 
 function splitByFault({

@@ -44,6 +44,7 @@ export async function prepareAppReplay(
     redisBin,
     ...{ network, allowPort, allowWrite, sandbox: isSetByUser(options.origins.sandbox) ? sandbox : undefined },
     known: ["none"],
+    ...(!stored.hasOneFaultList && keepMeaningOfFaults(given)),
     ...skipNewerFaults(stored, given),
     ...keepTimedKills(stored, given),
   };
@@ -57,6 +58,37 @@ export async function prepareAppReplay(
   );
   return await prepareAppRun(resolved, given.command, context);
 }
+
+/** Before 0.12, each of these names in `--only-faults` and `--skip-faults` stood for several faults of a search. */
+const FORMER_GROUPS: Readonly<Record<string, readonly string[]>> = {
+  "reset-handshake": ["reset-handshake", "close-handshake"],
+  "postgres-restart": ["postgres-restart", "postgres-close", "postgres-cancel", "postgres-conflict"],
+  "receiver-hang": ["delay-reply"],
+  reset: ["reset", "reset-after-apply"],
+  partition: ["partition", "delay-reply"],
+};
+
+/** Rewrites the fault options of a plan from before 0.12, so that they select the same faults as they did then. */
+function keepMeaningOfFaults({ options }: StoredAppArguments): Texts {
+  const mode = chooseAppRunMode(options);
+  if (mode.runner === "trials") return { faults: options.faults?.map(emptyOnRestart) };
+  const expand = (names: readonly string[]) => names.flatMap((name) => FORMER_GROUPS[name] ?? name);
+  const [only, skipped] = [
+    appOptions.onlyFaults.read(options.onlyFaults),
+    appOptions.skipFaults.read(options.skipFaults),
+  ];
+  const kept = expand(Object.keys(FORMER_GROUPS).filter((group) => !skipped.some((name) => name === group)));
+  return {
+    onlyFaults: options.onlyFaults && mode.faults.filter((name) => expand(only).includes(name)),
+    skipFaults: options.skipFaults && expand(skipped).filter((name) => !kept.includes(name)),
+  };
+}
+
+/** Before 0.12, a plan's `redis-restart` lost all keys by default. */
+const emptyOnRestart = (plan: string): string =>
+  plan.replace(/(?<![\w./-])redis-restart(?![\w.-])(?:\(((?:[^()]|\([^()]*\))*)\))?/g, (fault, parameters = "") =>
+    parameters.includes("emptied") ? fault : `redis-restart(${["emptied=yes", parameters].filter(Boolean).join(", ")})`,
+  );
 
 /** Keeps the timed kills of a plan that had no others: any plan before 0.6, and one without an effect option before 0.10. */
 function keepTimedKills(plan: AppPlan, { options }: StoredAppArguments): Texts {

@@ -6,6 +6,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { withSecretPlaceholders } from "../../core/secrets.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { renameSearchFaults } from "../../results/migrate/fault-names.ts";
 import { faultScheduleSchema } from "../../results/simulation-schema.ts";
 import { generateExploreTestBody, type RegressionTest } from "../regression-test.ts";
 import { findSimulation, type NamedSimulation, toStoredSimulation } from "./find.ts";
@@ -42,7 +43,7 @@ const givenSchema = knownSchema.extend({
  * @throws UsageError
  */
 export function parseSimulationCounterexample(given: unknown): KnownCounterexample {
-  const parsed = givenSchema.safeParse(given);
+  const parsed = givenSchema.safeParse(renameSearchFaults(given));
   if (parsed.success) return expandSecretPlaceholders(parsed.data);
   throw new UsageError(`This is not a valid simulation counterexample: ${messageOf(parsed.error)}.`, {
     code: "BAD_SCHEDULE",
@@ -63,7 +64,7 @@ function readStored(path: string): z.infer<typeof storedSchema> {
   } catch (error) {
     throw refused(messageOf(error));
   }
-  const parsed = storedSchema.safeParse(value);
+  const parsed = storedSchema.safeParse(renameSearchFaults(value));
   if (parsed.success) return expandSecretPlaceholders(parsed.data);
   const { schema } = Object(value);
   if (schema === SCHEMA) throw refused(messageOf(parsed.error));

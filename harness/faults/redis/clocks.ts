@@ -7,7 +7,7 @@ import { nowNs, targetsIn } from "../fault.ts";
 import { ownServers, redisFault, WITHOUT_CLUSTER, whileWritable } from "./servers.ts";
 
 /** Simulates a jump of a Redis server's wall clock by changing its keys' TTLs. `TIME` and stream ids are unaffected. */
-export const redisClock = redisFault({
+const redisClock = redisFault({
   name: "redis-clock",
   aliases: ["clock-jump"],
   topologies: WITHOUT_CLUSTER,
@@ -35,7 +35,7 @@ export const redisClock = redisFault({
 });
 
 /** Changes a Redis server's wall clock through libfaketime, which affects `TIME`, stream ids and TTLs. */
-export const redisFaketime = redisFault({
+const redisFaketime = redisFault({
   name: "redis-faketime",
   aliases: ["faketime"],
   summary:
@@ -110,3 +110,8 @@ function ageMs({ pid }: RedisServer): number {
     .split(" ");
   return Number(uptime) * 1_000 - Number(fields[19]) * 10;
 }
+
+export const clockFaults = {
+  "redis-clock": redisClock,
+  "redis-faketime": redisFaketime,
+};

@@ -7,7 +7,7 @@ import { adminsOf, CONFIG, changeConfig, redisFault, whileWritable } from "./ser
  * Runs FLUSHALL, as an operator might on the wrong server. A primary replicates the command. On a replica, the fault deletes only that
  * replica's keys, so that it diverges from its primary.
  */
-export const redisFlush = redisFault({
+const redisFlush = redisFault({
   name: "redis-flush",
   aliases: ["flush"],
   summary: "FLUSHALL: every key is deleted, locks included",
@@ -23,7 +23,7 @@ export const redisFlush = redisFault({
 });
 
 /** SCRIPT FLUSH. EVALSHA answers NOSCRIPT until the client sends the script's text again, as after a restart. */
-export const redisScriptFlush = redisFault({
+const redisScriptFlush = redisFault({
   name: "redis-script-flush",
   aliases: ["script-flush"],
   summary: "SCRIPT FLUSH: the server forgets every script, and EVALSHA answers NOSCRIPT",
@@ -38,7 +38,7 @@ export const redisScriptFlush = redisFault({
 });
 
 /** Lowers Redis's memory limit so that it evicts keys. A `volatile-*` policy evicts keys that have a TTL, which includes lock keys. */
-export const redisEviction = redisFault({
+const redisEviction = redisFault({
   name: "redis-eviction",
   aliases: ["eviction"],
   summary: "The server has too little memory and evicts keys that have a TTL, including locks",
@@ -68,3 +68,9 @@ export const redisEviction = redisFault({
     return { injectedAtNs, heal: restore };
   },
 });
+
+export const lostKeyFaults = {
+  "redis-flush": redisFlush,
+  "redis-script-flush": redisScriptFlush,
+  "redis-eviction": redisEviction,
+};

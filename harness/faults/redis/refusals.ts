@@ -22,7 +22,7 @@ import {
 // Faults by which a running server answers writes, or new connections, with an error.
 
 /** Lowers Redis's memory limit under the policy `noeviction`, so that it rejects commands that may need memory. */
-export const redisOom = redisFault({
+const redisOom = redisFault({
   name: "redis-oom",
   summary: "The server is out of memory, cannot evict keys, and refuses writes with -OOM",
   lasts: true,
@@ -39,7 +39,7 @@ export const redisOom = redisFault({
 });
 
 /** Makes snapshots fail. The server then refuses writes with -MISCONF (directive `stop-writes-on-bgsave-error`). */
-export const redisMisconf = redisFault({
+const redisMisconf = redisFault({
   name: "redis-misconf",
   aliases: ["misconf"],
   summary: "The server cannot write a snapshot to disk, and refuses writes with -MISCONF",
@@ -102,7 +102,7 @@ async function untilSnapshotFails(admin: Redis): Promise<void> {
 }
 
 /** Fills the disk. The server cannot write its append-only file, and refuses writes with -MISCONF. */
-export const redisDiskFull = redisFault({
+const redisDiskFull = redisFault({
   name: "redis-disk-full",
   aliases: ["disk-full"],
   topologies: WITHOUT_CLUSTER,
@@ -170,7 +170,7 @@ async function untilWrites({ name, admin }: RedisServer, wanted: "accepted" | "r
 const NO_PRIMARY = ["127.0.0.1", "9"] as const;
 
 /** Makes the server a replica of a primary that does not exist. A client that missed a failover sees the same. */
-export const redisReadOnly = redisFault({
+const redisReadOnly = redisFault({
   name: "redis-read-only",
   aliases: ["read-only"],
   topologies: WITHOUT_CLUSTER,
@@ -191,7 +191,7 @@ export const redisReadOnly = redisFault({
 });
 
 /** Lowers Redis's `maxclients` below the current number of clients. Open connections stay open, and new ones get an error. */
-export const redisMaxclients = redisFault({
+const redisMaxclients = redisFault({
   name: "redis-maxclients",
   aliases: ["maxclients"],
   summary: "The server reaches its connection limit: new connections get an error",
@@ -214,3 +214,11 @@ export const redisMaxclients = redisFault({
     return { heal: restore };
   },
 });
+
+export const refusalFaults = {
+  "redis-oom": redisOom,
+  "redis-disk-full": redisDiskFull,
+  "redis-misconf": redisMisconf,
+  "redis-read-only": redisReadOnly,
+  "redis-maxclients": redisMaxclients,
+};

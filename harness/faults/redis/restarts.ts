@@ -38,7 +38,7 @@ function restart(servers: readonly RedisServer[], fault: PlannedFault): Promise<
 }
 
 /** Kills a server and starts it again at the end of the fault, without its keys or with those on its disk. */
-export const redisKill = redisFault({
+const redisKill = redisFault({
   name: "redis-kill",
   aliases: ["amnesia"],
   summary: "The server is killed (SIGKILL) and starts again later, without its data unless emptied=no",
@@ -58,11 +58,11 @@ export const redisKill = redisFault({
   },
 });
 
-/** Kills a server and restarts it immediately. The outage is so short that clients may notice only that their locks are gone. */
-export const redisRestart = redisFault({
+/** Kills a server and restarts it immediately. The outage is so short that clients may notice only what it has lost. */
+const redisRestart = redisFault({
   name: "redis-restart",
-  summary: "The server is killed and restarts immediately, without its data unless emptied=no",
-  parameters: { emptied: emptiedParameter },
+  summary: "The server is killed and restarts immediately. It keeps its data, but loses its script cache",
+  parameters: { emptied: { ...emptiedParameter, default: "no" } },
   lasts: false,
   needsOwnServer: "always",
   harmsQueue: true,
@@ -81,7 +81,7 @@ export const redisRestart = redisFault({
  * Simulates a power loss, in which the server loses its latest writes. A kill alone loses nothing, because the operating system has
  * buffered the data. So the fault also truncates the append-only file to its length before those writes.
  */
-export const redisPowerLoss = redisFault({
+const redisPowerLoss = redisFault({
   name: "redis-power-loss",
   aliases: ["power-loss"],
   summary: "A power failure: the server crashes, and later restarts from disk without its most recent writes",
@@ -139,7 +139,7 @@ const LOADING_LIMIT_MS = 10_000;
  * Restarts a Redis server and slows down the loading of its data, during which it rejects commands with -LOADING. The fault adds
  * filler keys, and sets `key-load-delay`, a directive meant for Redis's own tests.
  */
-export const redisLoading = redisFault({
+const redisLoading = redisFault({
   name: "redis-loading",
   aliases: ["loading"],
   topologies: WITHOUT_CLUSTER,
@@ -279,3 +279,11 @@ async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name,
   const now = index === undefined ? name : nodes[index]?.name;
   if (now !== name) throw new Error(`${name} cannot fail over, because ${now} is now the primary`);
 }
+
+export const restartFaults = {
+  "redis-kill": redisKill,
+  "redis-restart": redisRestart,
+  "redis-power-loss": redisPowerLoss,
+  "redis-loading": redisLoading,
+  "redis-failover": redisFailover,
+};

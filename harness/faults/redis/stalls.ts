@@ -34,7 +34,7 @@ const PAUSE_OVERLAP_MS = 50;
  * fault therefore sends many short pauses. Waiting commands may get through between two of them. `redis-pause` stops the
  * server without such gaps. Source: redis.io, CLIENT PAUSE.
  */
-export const redisClientPause = redisFault({
+const redisClientPause = redisFault({
   name: "redis-client-pause",
   summary:
     "CLIENT PAUSE: the server holds back writes or all commands, while TTLs keep running. With mode=all, the pause is lifted briefly every 250 ms",
@@ -72,7 +72,7 @@ export const redisClientPause = redisFault({
 });
 
 /** Blocks Redis with DEBUG SLEEP, like one very slow command. All clients wait, and the fault cannot be healed early. */
-export const redisSleep = redisFault({
+const redisSleep = redisFault({
   name: "redis-sleep",
   summary: "DEBUG SLEEP: the server is busy with one long command, and every client waits for it to end",
   lasts: true,
@@ -105,7 +105,7 @@ while usedMs() < untilMs do end
 return 1`;
 
 /** Repeatedly runs a script that blocks Redis for a few milliseconds, like another application that sends slow commands. */
-export const redisSlow = redisFault({
+const redisSlow = redisFault({
   name: "redis-slow",
   summary: "Another client repeatedly sends slow commands, each of which blocks all other clients",
   parameters: {
@@ -158,7 +158,7 @@ const ENDLESS = "while true do end";
 const BUSY_AFTER_MS = "1";
 
 /** Runs a script that does not end. The server answers every other command with -BUSY until the script is killed. */
-export const redisBusy = redisFault({
+const redisBusy = redisFault({
   name: "redis-busy",
   aliases: ["busy"],
   summary: "A Lua script keeps running, and the server answers every command with -BUSY",
@@ -212,3 +212,10 @@ async function isBusy(admin: Pinged): Promise<boolean> {
     throw error;
   }
 }
+
+export const stallFaults = {
+  "redis-client-pause": redisClientPause,
+  "redis-sleep": redisSleep,
+  "redis-slow": redisSlow,
+  "redis-busy": redisBusy,
+};

@@ -119,7 +119,7 @@ function listConnectionTrials({ plan, profile, topology }: FaultPlanInput): Plan
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
     // Keep the workers running after Redis restarts, because a Lua script that only a timer calls may fail with NOSCRIPT much later.
     topology !== "external" && {
-      ...makeTrial("redis-restart", "emptied=no, target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "idle"),
+      ...makeTrial("redis-restart", "target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "idle"),
       keepRunningMs: LONGER_THAN_CLIENT_TIMEOUT_MS,
     },
     makeTrial("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),

@@ -51,7 +51,7 @@ export function listCronFaults({ workers }: Service, gapMs: number): UnseededSch
     ...atEach("(between ticks)", { name: "worker-kill" }),
     ...atEach("(between ticks)", { name: "worker-stop", ms: longMs + INJECT_BEFORE_CRON_DUE_MS }),
     ...atEach("(between ticks)", { name: "partition", ms: longMs + skewMs }),
-    atEach("(tick)", { name: "redis-kill", ms: longMs })[0]!,
+    atEach("(tick)", { name: "refuse", ms: longMs })[0]!,
     atEach("(tick)", { name: "postgres-restart", ms: longMs })[0]!,
   ];
   return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];

@@ -2,10 +2,13 @@ import type { FaultDescription, FaultParameter, FaultParameters, PlannedFault } 
 import { linksBetween, withDefaults } from "../../faults/plan-language/parse.ts";
 import { faultNamed } from "../../faults/registry.ts";
 
+/** Before `redis-restart` had a parameter, it lost all keys. Newer plans store every parameter. */
+const FORMER_DEFAULTS: Readonly<Record<string, FaultParameters>> = { "redis-restart": { emptied: "yes" } };
+
 /** Gives each parameter that a stored fault lacks its default, as the plan language does. */
 export const withFaultDefaults = (fault: PlannedFault): PlannedFault => ({
   ...fault,
-  parameters: withDefaults(faultNamed(fault.name) ?? {}, fault.parameters),
+  parameters: withDefaults(faultNamed(fault.name) ?? {}, { ...FORMER_DEFAULTS[fault.name], ...fault.parameters }),
 });
 
 /** Validates a fault from a stored plan. Plans can be edited by hand, which bypasses the fault parser's validation. */

@@ -10,7 +10,7 @@ const INJECTED_REPLY_DELAY_MS = 35_000;
 export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; worksOnRealProcesses?: true })[] = [
   { name: "worker-kill", worksOnRealProcesses: true },
   { name: "worker-kill", isBefore: true },
-  { name: "lose-reply", worksOnRealProcesses: true },
+  { name: "reset-after-apply", worksOnRealProcesses: true },
   { name: "reset", worksOnRealProcesses: true },
   { name: "postgres-restart", ms: SHORT_FAULT_MS, closesPort: true },
   { name: "redis-restart", only: "redis" },

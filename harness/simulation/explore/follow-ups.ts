@@ -25,7 +25,8 @@ const MAX_KINDS = 12;
 const ABORTING_FAULTS: readonly CommandFaultName[] = [
   "worker-kill",
   "reset",
-  "redis-kill",
+  "redis-kill(emptied=no)",
+  "refuse",
   "postgres-close",
   "postgres-cancel",
 ];

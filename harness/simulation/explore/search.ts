@@ -545,7 +545,7 @@ function listDefaultFaults(
 ): readonly CommandFaultName[] {
   if (!wanted) return COMMAND_FAULTS.filter((name) => !SEARCH_FAULTS[name].isOptional);
   const isUsed = (name: CommandFaultName) =>
-    name.startsWith("postgres-") ? plain.options?.postgres : !/^(redis|managed)-/.test(name) || plain.usesRedis;
+    name.startsWith("postgres-") ? plain.options?.postgres : !/^(redis-|managed-|refuse)/.test(name) || plain.usesRedis;
   return wanted.some(isUsed) ? wanted.filter(isUsed) : wanted;
 }
 

@@ -58,12 +58,8 @@ export class AimedFaults {
    * Injects a fault at the command that `actor` is sending on `link`.
    * @param healed called when a fault with a duration has ended
    */
-  strike(
-    { name, ms = 0, closesPort, isInside, afterRows, meanwhile }: CommandFault,
-    link: Link<Actor>,
-    actor: Actor,
-    healed: () => void,
-  ): void {
+  strike(fault: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void {
+    const { name, ms = 0, closesPort, isInside, afterRows, meanwhile } = fault;
     const lasting = (heal: () => void) =>
       this.until(ms, () => {
         healed();
@@ -73,7 +69,7 @@ export class AimedFaults {
     const server = link.redisServer;
     const trouble = (kind: RedisErrorState, begun = link.up.hold()) =>
       this.once(stage.trouble(server, kind, ms), begun, lasting);
-    const strikes: Record<CommandFault["name"], () => void> = {
+    const strikes: Partial<Record<CommandFault["name"], () => void>> = {
       "worker-kill": () => actor.kill(),
       "worker-terminate": () => actor.terminate(actor.graceMs),
       "worker-stop": () => lasting(actor.pause()),
@@ -85,10 +81,11 @@ export class AimedFaults {
       // that pauses it between rows.
       "delay-request": () => this.until(afterRows ? SHORT_FAULT_MS : ms, isInside ? link.holdCommit() : link.up.hold()),
       "delay-reply": () => this.until(ms, link.down.hold()),
-      "lose-reply"() {},
+      "reset-after-apply"() {},
       reset() {},
       partition: () => lasting(this.cutOff(actor)),
-      "redis-kill": () => lasting(this.takeRedisDown(server)),
+      refuse: () => lasting(this.refuseConnections(server)),
+      "redis-kill(emptied=no)": () => lasting(this.takeRedisDown(server)),
       "redis-restart": () => this.afterReply(link, () => this.until(DOWN_MS, this.takeRedisDown(server))),
       "redis-failover": () => this.failOver(link),
       "redis-oom": () => trouble("redis-oom"),
@@ -105,7 +102,7 @@ export class AimedFaults {
       "postgres-cancel": () => failStatement(link, ERRORS.statement_timeout),
       "postgres-conflict": () => failStatement(link, ERRORS.conflict),
       "managed-failover": () => this.demote(link),
-      "managed-failover-closed": () => {
+      "managed-failover(old=closed)": () => {
         for (const old of this.switchboard.links) {
           if (!old.actor || !old.isToRedis || old.redisServer !== server) continue;
           old.closesAtReadOnly = true;
@@ -120,7 +117,15 @@ export class AimedFaults {
       },
     };
     if (meanwhile) this.holdDuring(meanwhile, ms, (name === "delay-reply" ? link.down : link.up).hold());
-    else strikes[name]();
+    else if (strikes[name]) strikes[name]();
+    else this.once(this.injectAsPlan(name, server), link.up.hold(), lasting);
+  }
+
+  /** Injects a server fault as `sim.inject` does. That is slower, because the schedule must start again with the fault proxy. */
+  private injectAsPlan(name: string, server: number): Promise<() => unknown> {
+    const { promise, resolve, reject } = Promise.withResolvers<() => unknown>();
+    this.stage.inTest(0, () => void this.stage.inject(`${name}(target=node:${server + 1})`, []).then(resolve, reject));
+    return promise;
   }
 
   private holdDuring(event: OrdinaryEvent, afterMs: number, release: () => void): void {
@@ -142,7 +147,8 @@ export class AimedFaults {
       "worker-clock": () => actor.changeClock({ offsetMs: ms }),
       "worker-stop": () => this.until(ms, actor.pause()),
       partition: () => this.until(ms, this.cutOff(actor)),
-      "redis-kill": () => this.until(ms, this.takeRedisDown(0)),
+      refuse: () => this.until(ms, this.refuseConnections(0)),
+      "redis-kill(emptied=no)": () => this.until(ms, this.takeRedisDown(0)),
       "postgres-restart": () => this.until(ms, this.takePostgresDown()),
     };
     strikes[name]!();
@@ -231,10 +237,16 @@ export class AimedFaults {
 
   /** Starts a Redis outage that keeps the keys but flushes the script cache. Returns a function that ends the outage. */
   private takeRedisDown(server: number): () => void {
+    const endOutage = this.refuseConnections(server);
+    this.stage.flushScripts(server).catch(this.fail);
+    return endOutage;
+  }
+
+  /** Closes a Redis server's connections, and refuses new ones until the returned function is called. */
+  private refuseConnections(server: number): () => void {
     const { switchboard } = this;
     switchboard.redisOutages.push(server);
     for (const link of [...switchboard.links]) if (link.isToRedis && link.redisServer === server) link.hangUp();
-    this.stage.flushScripts(server).catch(this.fail);
     return () => void switchboard.redisOutages.splice(switchboard.redisOutages.indexOf(server), 1);
   }
 

@@ -1,4 +1,4 @@
-import { type CommandFault, type CommandPlace, effectOf, nameFault } from "../../contracts/command-fault.ts";
+import { type CommandFault, type CommandPlace, effectOf, writeFault } from "../../contracts/command-fault.ts";
 import type { CommandTrait } from "../../contracts/search-faults.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretPatterns } from "../../core/secrets.ts";
@@ -193,7 +193,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     this.sent = [];
     const entry = note("fault", `${fault.at.command}: ${effectOf(fault)}`);
     if (entry) this.requests.addFault(link, this.struck[strikes.index]!, entry);
-    this.options.strike(fault, link, actor, () => note("life", `${nameFault(fault)} is over`));
+    this.options.strike(fault, link, actor, () => note("life", `${writeFault(fault)} is over`));
   }
 
   arriving(link: Link<Actor>): void {

@@ -5,7 +5,7 @@ import { UsageError } from "../../core/errors.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import { faultNamed, type ServerFaultName } from "../../faults/registry.ts";
 import { warning } from "../../verdict/warnings.ts";
-import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY } from "../redis/commands/command.ts";
+import { commandHasFlag, OUT_OF_MEMORY, READ_ONLY } from "../redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 
 /** Injects a fault into one server. For a lasting fault, it returns the function that heals it. */
@@ -37,7 +37,10 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
     later(server, Number(fault.parameters.loses), () => server.kill());
     return () => server.start(syncedMs);
   },
-  "redis-loading": refusing(() => LOADING),
+  "redis-loading": (server) => {
+    server.start();
+    return server.model.beginTrouble("redis-loading");
+  },
   "redis-busy": refusing(
     () => "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
   ),

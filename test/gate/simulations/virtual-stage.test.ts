@@ -707,7 +707,7 @@ describe("faults in a simulation", () => {
     [{ name: "delay-request", ms: 2_000 }, ["1 2", "2"], 2],
     [{ name: "delay-reply", ms: 99_000 }, ["1 4", "2"], 4],
     [{ name: "partition", ms: 2_000 }, ["1 2", "2"], 2],
-    [{ name: "lose-reply" }, ["2 0", "3"]],
+    [{ name: "reset-after-apply" }, ["2 0", "3"]],
     [{ name: "reset" }, ["1 0", "2"]],
     [{ name: "redis-restart" }, ["1 0", "2"], 0],
     [{ name: "redis-failover" }, ["1 0", "1"], 0],
@@ -722,7 +722,7 @@ describe("faults in a simulation", () => {
   test("the simulation's own client still reaches Redis while it is down for the spawned processes", async () => {
     const body = `const { Redis } = await import("ioredis"); const own = new Redis(sim.redis.url); await own.ping();
       sim.spawn("./a.mjs"); await sim.run("1s"); console.log(await own.get("n")); await sim.run("9s");`;
-    const { lines, times } = await run(body, files, [{ at, name: "redis-kill", ms: 2_000 }]);
+    const { lines, times } = await run(body, files, [{ at, name: "redis-kill(emptied=no)", ms: 2_000 }]);
     expect([lines[0], times[0], lines[1][0], times[1] >= 2]).toEqual(["null", 1, "1", true]);
   });
 
@@ -743,10 +743,13 @@ describe("faults in a simulation", () => {
     const places = {
       "delay-request": inProxy,
       "delay-reply": inProxy,
-      "lose-reply": inProxy,
+      "reset-after-apply": inProxy,
       reset: justBefore,
       partition: justBefore,
-      "redis-kill": justBefore,
+      "redis-kill(emptied=no)": justBefore,
+      refuse: justBefore,
+      "redis-loading": justBefore,
+      "redis-misconf": justBefore,
       "redis-oom": justBefore,
       "redis-read-only": justBefore,
       "redis-script-flush": justBefore,
@@ -755,9 +758,8 @@ describe("faults in a simulation", () => {
     };
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
-    // Skip faults that need a replica or PostgreSQL, `redis-loading` (which sim.inject applies without a restart), and
-    // `close-handshake` (which sim.inject lacks).
-    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
+    // Skip faults that need a replica or PostgreSQL, and `close-handshake`, which sim.inject lacks.
+    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|postgres|close/.test(name)))(
       "when the fault is %s",
       async (name) => {
         const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
@@ -877,10 +879,9 @@ describe("a simulation with several Redis servers", () => {
     const code = `const other = new Redis("cache.example").on("error", () => {}); await other.ping();
       redis.get("a").then(() => console.log("first")); ${WAIT} await other.get("b"); console.log("second");`;
     const options = { redis: [{ address: "cache.example" }] };
-    expect((await runProgram(code, { options, faults: faultAt("GET a", "redis-kill", 2_000) })).lines).toEqual([
-      "second",
-      "first",
-    ]);
+    expect(
+      (await runProgram(code, { options, faults: faultAt("GET a", "redis-kill(emptied=no)", 2_000) })).lines,
+    ).toEqual(["second", "first"]);
   });
 
   test("lets sim.inject target an additional server by its node number", async () => {

@@ -23,7 +23,7 @@ assert.equal(await redis.get("charged:2"), "1");`)}`,
     simulation: "./app.sim.mjs",
     property: "any",
     seed: 1,
-    faults: [{ name: "lose-reply", at: { process: "app-1", command: "INCR charged:*", nth: 2 } }],
+    faults: [{ name: "reset-after-apply", at: { process: "app-1", command: "INCR charged:*", nth: 2 } }],
   }),
 };
 

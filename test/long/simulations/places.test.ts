@@ -78,7 +78,7 @@ test.each([
   expectOwnLines(read("timeline.txt"), "app.mjs", 14);
 });
 
-test.each(["lose-reply", "reset", "redis-kill", "worker-kill"])(
+test.each(["reset-after-apply", "reset", "redis-kill(emptied=no)", "worker-kill"])(
   "the timeline keeps the right source lines for commands hit by the fault %s or resent after it",
   async (name) => {
     const fault = { name, ms: 300, at: at("INCR side:*", 2) };
@@ -171,7 +171,7 @@ await redis.incr("hits"); // </pre><script>alert(1)</script>
 const other = "redis://admin:opensesame42@cache.example";`;
   const files = { "app.mjs": app, ".git/HEAD": "" };
   const reporters = ["--reporter", "terminal,github,html"];
-  const { stdout, read } = await replay(files, [{ name: "lose-reply", at: at("INCR hits") }], [], ...reporters);
+  const { stdout, read } = await replay(files, [{ name: "reset-after-apply", at: at("INCR hits") }], [], ...reporters);
   expect(stdout).toMatch(/app-1 +INCR hits.* app\.mjs:4$/m);
   expect(stdout).toMatch(/^::error file=app\.sim\.mjs,line=7,/m);
   expect(read("report.html")).toMatch(/<mark>.*await redis\.incr.*&lt;script&gt;/);

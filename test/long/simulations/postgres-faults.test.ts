@@ -63,7 +63,18 @@ test("harness app reports Redis and PostgreSQL client crashes separately, and wa
       response.end();
     }).listen(process.env.PORT);`;
   const cwd = project({ "server.mjs": server }, ["pg"]);
-  const search = ["--virtual", "--json", "--seed", "1", "--cores", "1", "--schedules", "8", "--only-faults", "reset"];
+  const search = [
+    "--virtual",
+    "--json",
+    "--seed",
+    "1",
+    "--cores",
+    "1",
+    "--schedules",
+    "8",
+    "--only-faults",
+    "reset,reset-after-apply",
+  ];
   const service = ["--postgres", "empty", "--request", "POST /o/{id}", "--", "node", "server.mjs"];
   const { stdout } = await startHarness(["app", ...search, ...service], cwd);
   const { counterexample, further, warnings } = JSON.parse(stdout);

@@ -14,7 +14,7 @@ test("200 schedules with PostgreSQL lock contention replay identically on anothe
   const first = await startSimulation(files);
   const places = (await first()).timeline.order.map(({ atMs: _, ...at }) => at);
   const variants = [
-    ...["worker-kill", "reset", "lose-reply"].map((name) => ({ name })),
+    ...["worker-kill", "reset", "reset-after-apply"].map((name) => ({ name })),
     ...["worker-stop", "delay-request", "delay-reply", "partition"].map((name) => ({ name, ms: 30 })),
   ];
   const played = [];

@@ -52,7 +52,7 @@ export const demonstrations: readonly Demonstration[] = [
   { fault: "redis-kill", plan: "redis-kill(at=1s, for=500ms)" },
   { fault: "redis-kill, data kept", plan: "redis-kill(emptied=no, at=1s, for=300ms)", options: longJobs },
   { fault: "redis-kill beyond the TTL", plan: "redis-kill(at=500ms, for=1s)", options: ["--ttl", "800ms"] },
-  { fault: "redis-restart", plan: "redis-restart(at=1s)", options: longJobs },
+  { fault: "redis-restart", plan: "redis-restart(emptied=yes, at=1s)", options: longJobs },
   { fault: "redis-power-loss", plan: "redis-power-loss(loses=500ms, at=500ms, for=200ms)", options: longJobs },
   { fault: "redis-loading", plan: "redis-loading(at=1s, for=500ms)" },
   { fault: "redis-failover", plan: "redis-failover(lag=500ms, at=500ms)", options: [...replicated, ...longJobs] },
@@ -86,7 +86,7 @@ export const demonstrations: readonly Demonstration[] = [
   },
   {
     fault: "two majorities, and node-amnesia",
-    plan: `${split}, redis-restart(target=node:3, on=grant)`,
+    plan: `${split}, redis-restart(emptied=yes, target=node:3, on=grant)`,
     options: twoMajorities,
   },
   {

@@ -83,11 +83,11 @@ test("a report introduces each race condition with its symptom and database rows
 test("a simulation report writes the tested faults and the counterexample in the fault language", () => {
   const { counterexample, ...result } = simulationResult();
   const counts = { variants: 3, commands: 1, commandsCovered: 1, kinds: 1, kindsCovered: 1, branches: 1 };
-  const covered = { ...counts, faults: ["redis-kill", "lose-reply", "of-tomorrow"] };
+  const covered = { ...counts, faults: ["redis-kill(emptied=no)", "reset-after-apply", "of-tomorrow"] };
   expect(describeCoverage({ ...result, status: "passed", covered }).join(" ")).toContain(
-    "The kinds of faults: redis-kill(emptied=no), lose-reply as reset-after-apply, of-tomorrow.",
+    "The kinds of faults: redis-kill(emptied=no), reset-after-apply, of-tomorrow.",
   );
-  const faults = [{ name: "redis-kill", ms: 30, at: counterexample.schedule.faults[0].at }];
+  const faults = [{ name: "redis-kill(emptied=no)", ms: 30, at: counterexample.schedule.faults[0].at }];
   const [{ details }] = listDefects({
     ...result,
     counterexample: { ...counterexample, schedule: { seed: 7, faults } },

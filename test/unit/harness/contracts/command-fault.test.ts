@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { nameFault, writeFault } from "../../../../harness/contracts/command-fault.ts";
+import { writeFault } from "../../../../harness/contracts/command-fault.ts";
 import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../harness/contracts/search-faults.ts";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
@@ -15,7 +15,7 @@ const context = {
   rounds: 1,
 };
 
-const isOnlyInSearch = (name) => SEARCH_FAULTS[name].differs?.startsWith("Not available in fault plans");
+const isOnlyInSearch = (name) => SEARCH_FAULTS[name].isOnlyInSearch;
 const inLanguage = COMMAND_FAULTS.filter((name) => !isOnlyInSearch(name));
 
 test.each(COMMAND_FAULTS.filter(isOnlyInSearch))(
@@ -26,20 +26,13 @@ test.each(COMMAND_FAULTS.filter(isOnlyInSearch))(
 );
 
 test.each(listFaultVariants(inLanguage, [1_650]))(
-  "a search's fault %j is printed in a form that --faults can parse",
+  "a search's fault %j is the fault of the same name in a plan, and loses the same keys",
   (variant) => {
     const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
     const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
+    expect(name).toBe(variant.name.split("(")[0]);
     const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);
     expect(takesKeys).toBe(variant.name === "redis-failover" ? "failover" : undefined);
     if (variant.ms !== undefined) expect([forMs, ...Object.values(parameters)]).toContain(variant.ms);
   },
 );
-
-test("a fault that a search injected is printed by name, followed by the equivalent --faults syntax if that differs", () => {
-  expect(["worker-kill", "redis-kill", "lose-reply"].map((name) => nameFault({ name }))).toEqual([
-    "worker-kill",
-    "redis-kill(emptied=no)",
-    "lose-reply as reset-after-apply",
-  ]);
-});

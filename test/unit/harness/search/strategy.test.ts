@@ -46,7 +46,7 @@ test("the search orders its faults so that each kind is tried once before any is
       { name: "partition", ms: 900 },
     ],
   ]);
-  for (const name of ["worker-stop", "delay-request", "delay-reply", "redis-kill"])
+  for (const name of ["worker-stop", "delay-request", "delay-reply", "redis-kill(emptied=no)"])
     expect(listFaultVariants([name], [30])).toEqual([{ name, ms: 30 }]);
 });
 

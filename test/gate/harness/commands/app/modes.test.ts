@@ -185,10 +185,11 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
   );
 });
 
-test("harness app --scenario supports four faults on real processes, and --virtual defaults to fewer workers and jobs", async () => {
+test("harness app --scenario supports five faults on real processes, and --virtual defaults to fewer workers and jobs", async () => {
   expect((await dryRun({ scenario })).possibleFaults.toSorted()).toEqual([
     "redeliver",
     "reset",
+    "reset-after-apply",
     "worker-kill",
     "worker-stop",
   ]);
@@ -216,7 +217,7 @@ test("if a nightly job's clock cannot be faked, the suggested command is valid",
 });
 
 test.each([
-  [{ virtual, effect, onlyFaults: "redis-kill" }, "use refuse, which in this mode injects"],
+  [{ virtual, effect, onlyFaults: "redis-kill" }, "choose among refuse,"],
   [{ virtual, tests: "npm test" }, "--tests does not work in virtual time. Leave out --virtual"],
   [{ effect, bullmq: "q", data: '{"url":"{effects}"}' }, "--data contains {effects}"],
 ])("harness app rejects the options %j with an explanation", async (options, text) => {

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
 import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
-import { DEFAULT_FAULTS } from "../../../../../harness/jobs/situations.ts";
+import { REAL_RUN_FAULTS } from "../../../../../harness/jobs/situations.ts";
 import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";
 
 const CHECKS = [
@@ -57,7 +57,7 @@ test.each([{}, ...CHECKS, ...EFFECTS])("naming another fault keeps each row's ru
   const source = { start: "node enqueue.mjs {id}", ...check };
   for (const fault of WORKER_FAULTS) {
     const [alone] = (await plan({ ...source, onlyFaults: fault })).situations;
-    for (const other of DEFAULT_FAULTS)
+    for (const other of REAL_RUN_FAULTS)
       expect((await plan({ ...source, onlyFaults: `${fault},${other}` })).situations).toContainEqual(alone);
   }
 });

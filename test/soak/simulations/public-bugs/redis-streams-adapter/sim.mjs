@@ -19,5 +19,5 @@ export default defineSimulation(
     const received = new Set(sim.messages.map(({ data }) => data));
     assert.equal(received.size, 3, "a broadcast is lost");
   },
-  { faults: ["reset", "lose-reply", "redis-kill", "redis-restart"] },
+  { faults: ["reset", "reset-after-apply", "redis-kill(emptied=no)", "redis-restart"] },
 );

@@ -53,7 +53,7 @@ async function searched(behave = () => {}, options = {}) {
 }
 
 describe("a simulation search with a first pass that tries each fault at each kind of command", () => {
-  const faults = ["reset", "lose-reply"];
+  const faults = ["reset", "reset-after-apply"];
 
   test("succeeds if its time runs out just as the first pass completes", async () => {
     expect(await searched(undefined, { faults, timeMs: 6 })).toMatchObject({
@@ -106,9 +106,9 @@ test.each([
 test("the options that a simulation declares, such as its faults, apply unless the caller of the search overrides them", async () => {
   const own = () => ({ options: { schedules: 9, faults: ["reset"] } });
   expect(await searched(own)).toMatchObject({ schedules: 9, covered: { faults: ["reset"] } });
-  expect(await searched(own, { schedules: 5, faults: ["lose-reply"] })).toMatchObject({
+  expect(await searched(own, { schedules: 5, faults: ["reset-after-apply"] })).toMatchObject({
     schedules: 5,
-    covered: { faults: ["lose-reply"] },
+    covered: { faults: ["reset-after-apply"] },
   });
 });
 
@@ -170,13 +170,16 @@ describe("shrinking a simulation's counterexample", () => {
 
   test("replaces a lost reply plus an outage with a single delay", async () => {
     const behave = (schedule) => {
-      if (has(schedule, "lose-reply"))
-        return has(schedule, "redis-kill", "UNDO") ? broken() : { commands: commandsNamed("UNDO") };
+      if (has(schedule, "reset-after-apply"))
+        return has(schedule, "redis-kill(emptied=no)", "UNDO") ? broken() : { commands: commandsNamed("UNDO") };
       // A delay fails only during shrinking, so that the search itself cannot find it first.
       return schedule.faults.some(({ name, ms }) => name === "delay-reply" && isShrinking && ms > 20) && broken();
     };
     let isShrinking = false;
-    const options = { faults: ["lose-reply", "redis-kill", "delay-reply"], onFound: () => (isShrinking = true) };
+    const options = {
+      faults: ["reset-after-apply", "redis-kill(emptied=no)", "delay-reply"],
+      onFound: () => (isShrinking = true),
+    };
     const { confirmed } = await searched(behave, options);
     expect(confirmed.schedule.faults.map(({ name }) => name)).toEqual(["delay-reply"]);
   });
@@ -387,7 +390,10 @@ describe("a simulation search that continues after its first finding", () => {
       const violation = { ...broken().violation, kind: "stuck", causes: faults.map(causeOf) };
       return passesOver.some((key) => coversFinding(key, violation)) ? { passedOver: [violation] } : { violation };
     };
-    const { confirmed, further = [] } = await searched(behave, { goesOn: true, faults: ["reset", "lose-reply"] });
+    const { confirmed, further = [] } = await searched(behave, {
+      goesOn: true,
+      faults: ["reset", "reset-after-apply"],
+    });
     return [confirmed, ...further].map(({ violation }) => violation.causes.join());
   }
 
