@@ -42,9 +42,12 @@ function otherFolder(path: string): string {
 
 function notWritten(path: string, cause: unknown, elsewhere = otherFolder(path)): StorageError {
   const code = codeOf(cause) ?? "";
+  const advice =
+    code === "ENOENT"
+      ? `If your program removes it, for example with git clean, choose ${elsewhere}, outside the project.`
+      : `Free some space, or choose ${elsewhere}. The data recorded so far is still readable.`;
   return new StorageError(
-    `${path} could not be written: ${REFUSALS[code] ?? messageOf(cause)} (${code}). ` +
-      `Free some space, or choose ${elsewhere}. The data recorded so far is still readable.`,
+    `${path} could not be written: ${REFUSALS[code] ?? messageOf(cause)} (${code}). ${advice}`,
     cause,
   );
 }

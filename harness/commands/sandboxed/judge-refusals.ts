@@ -57,5 +57,5 @@ export function applyRefusals<Judged extends Result>(result: Judged, explained: 
   const hasDoubt = properties.some(isInDoubt);
   if (status === "failed" && (!hasDoubt || judged.some(isNewViolation))) return { ...result, properties: judged };
   const before = hasDoubt ? `${statusReason} ${doubt}` : status === "unknown" ? statusReason : "";
-  return { ...result, properties: judged, status: "unknown", statusReason: `${before} ${message}`.trim() };
+  return { ...result, properties: judged, status: "unknown", statusReason: `${before}\n${message}`.trim() };
 }
