@@ -3,6 +3,7 @@ import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isBestCase } from "../compare/best-case.ts";
 import { EFFORT_GROUP } from "../compare/effort.ts";
+import { NOT_TESTED } from "../compare/findings.ts";
 import { regressionThresholdOf } from "../compare/judge.ts";
 import type { NextStep, VerdictWording } from "../document.ts";
 import {
@@ -100,8 +101,11 @@ function describeDoubt(result: CompareResult, subject: string): string {
   const reduced = unclear.find(({ failure }) => failure?.group === EFFORT_GROUP);
   if (reduced)
     return `${head} tested much less than the base: ${reduced.head} ${reduced.name.toLowerCase()} instead of ${reduced.base}.`;
-  const untested = unclear.filter(({ failure }) => failure?.change === "unknown").map(({ name }) => `"${name}"`);
-  if (untested.length > 0) return `Only one of the runs tested ${joinWithAnd(shorten(untested))}.`;
+  const untested = unclear.filter(({ failure }) => failure?.change === "unknown");
+  if (untested.length > 0) {
+    const side = untested.every(({ failure }) => failure?.base === NOT_TESTED) ? "The base" : head;
+    return `${side} did not test ${joinWithAnd(shorten(untested.map(({ name }) => `"${name}"`)))}.`;
+  }
   if (unclear.length === 0) return `${subject} could not be judged.`;
   const suspects = unclear.filter(({ metric }) => metric?.looksWorse ?? true);
   const [first, ...others] = (suspects.length > 0 ? suspects : unclear).map(({ name }) => name);

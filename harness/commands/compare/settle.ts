@@ -40,7 +40,7 @@ export function planSettlingRuns(
       kind: kind as ComparedCommandName,
       bin: resolveDistFile("harness/cli/bin.js"),
       cwd: folders[name],
-      args: shorten(withoutOptions(options, ["--seed"]), stored, unclear),
+      args: shorten(withoutOptions(options, ["--seed", "--assert"]), stored, unclear),
       setsOwnLength: true,
     };
   };
@@ -61,7 +61,10 @@ function shorten(options: readonly string[], stored: RunResult, { metrics }: Com
   const testsJobs =
     stored.kind === "lock" && stored.tests?.some(({ name, skipped }) => name === "duplicates" && !skipped);
   if (!testsJobs || stored.sweep) return [...options];
-  const needsThroughput = metrics.some((figure) => figure.metric === "fullLoad" && isUnclear(figure));
+  // A limit from the configuration file may need the throughput too.
+  const needsThroughput =
+    [stored.config.assert ?? []].flat().length > 0 ||
+    metrics.some((figure) => figure.metric === "fullLoad" && isUnclear(figure));
   return [
     ...withoutOptions(options, ["--rounds", "--duration"]),
     ...["--rounds", "1", "--duration", formatDurationMs(stored.plan.roundMs)],

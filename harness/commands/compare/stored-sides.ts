@@ -1,32 +1,53 @@
 // Finds the stored runs of a comparison, and refuses those that would pass without comparing the change.
+import { realpathSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { formatInstant } from "../../../reports/format.ts";
 import { UsageError } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { readFailedStart } from "../../results/failed-start.ts";
 import { findStoredResult, type LabelledStoredResult } from "../stored-run.ts";
 
 /**
- * The runs in the order of the arguments. With one argument, the head is the latest run.
- * @throws UsageError if a run is missing, stale, of another kind, or named twice
+ * The runs to compare, with the head last. With one argument, the head is the latest run. With three or more, it is the newest.
+ * @throws UsageError if a run is missing, stale or of another kind, or if base and head are the same run
  */
 export function findComparedRuns(
   names: readonly string[],
   place: { cwd: string; out: string },
 ): LabelledStoredResult[] {
-  const all = names.length === 1 ? [...names, "latest"] : names;
-  const runs = all.map((name) => findStoredResult(name, place));
-  for (const [index, run] of runs.entries()) {
-    refuseStale(run, all[index]!, place.cwd);
-    for (const earlier of runs.slice(0, index)) refuseMismatch(earlier, run);
-  }
+  const isHistory = names.length > 2;
+  const all = isHistory
+    ? names.filter((name) => !isInComparisonFolder(name, place.cwd))
+    : [names[0]!, names[1] ?? "latest"];
+  const found = all.map((name) => findStoredResult(name, place));
+  for (const [index, run] of found.entries()) refuseStale(run, all[index]!, place.cwd);
+  const runs = isHistory ? toHistory(found) : found;
+  for (const run of runs.slice(0, -1)) refuseMismatch(run, runs.at(-1)!);
   const [base, head] = runs;
-  if (base && head && all.length === 2 && all[1] === "latest" && head.result.startedAt < base.result.startedAt)
+  if (base && head && !isHistory && all[1] === "latest" && head.result.startedAt < base.result.startedAt)
     throw new UsageError(
       `The latest run, ${head.label}, is older than the base, so it cannot have tested your change. Run the test again, or name the head's folder.`,
       { code: "STALE_RUN" },
     );
   return runs;
+}
+
+/** A pattern such as `nightly/*` also matches the folders of earlier comparisons. */
+const isInComparisonFolder = (name: string, cwd: string): boolean =>
+  /\/compare-\d{8}T\w+-\w+(\/[^/]+)?$/.test(tryOr(() => realpathSync(resolve(cwd, name)), ""));
+
+const isSameRun = (one: LabelledStoredResult, other: LabelledStoredResult): boolean =>
+  one.result.id === other.result.id && isDeepStrictEqual(one.result, other.result);
+
+/** Each run once, oldest first. A pattern such as `nightly/*` matches the newest run twice, because of the link `latest`. */
+function toHistory(found: readonly LabelledStoredResult[]): LabelledStoredResult[] {
+  const runs = found.filter((run, index) => found.findLastIndex((other) => isSameRun(run, other)) === index);
+  if (runs.length < 2)
+    throw new UsageError("These arguments name fewer than two different runs, so there is nothing to compare.", {
+      code: "SAME_RUN",
+    });
+  return runs.toSorted((a, b) => a.result.startedAt.localeCompare(b.result.startedAt));
 }
 
 function refuseMismatch(one: LabelledStoredResult, other: LabelledStoredResult): void {
@@ -35,7 +56,7 @@ function refuseMismatch(one: LabelledStoredResult, other: LabelledStoredResult):
       `A ${one.result.kind} result cannot be compared with a ${other.result.kind} result (${one.label}, ${other.label}).`,
       { code: "NOT_COMPARABLE" },
     );
-  if (one.result.id === other.result.id && isDeepStrictEqual(one.result, other.result))
+  if (isSameRun(one, other))
     throw new UsageError(
       `${one.label} and ${other.label} are the same run, so there is nothing to compare. Run the test on the changed code, and check that it starts.`,
       { code: "SAME_RUN" },

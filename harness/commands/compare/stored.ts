@@ -29,7 +29,6 @@ export async function compareStoredResults(
   const { statistics, settleIn, config, replay } = request;
   const runs = findComparedRuns(request.sides, { cwd: io.cwd, out: request.outFolder });
   const isTrend = runs.length > 2;
-  if (isTrend) runs.sort((a, b) => a.result.startedAt.localeCompare(b.result.startedAt));
   const head = runs.at(-1)!;
   const { bases, skipped } = selectBases(runs.slice(0, -1), head, statistics);
   const base = bases[0]!;

@@ -1,4 +1,4 @@
-import { copyFileSync, realpathSync } from "node:fs";
+import { copyFileSync, globSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { folderForTest, startHarness } from "../../support/run-harness.ts";
@@ -42,4 +42,15 @@ test("a head with a fraction of the base's search passes only with --force", asy
   expect(await compare("base", "head", "--allow-inconclusive")).toEqual([2, expect.stringContaining("1,000 200")]);
   expect((await compare("base", "head", "--force"))[0]).toBe(0);
   expect((await compare("head", "base"))[0]).toBe(0);
+});
+
+test("a trend over a whole results folder counts each run once, and names the run in which a finding began", async () => {
+  const { cwd, compare } = makeProject();
+  for (const [seed, crdt] of ["document", "document", "row-lww"].entries())
+    await startHarness(["converge", "--crdt", crdt, "--schedules", "30", "--threads", "1", "--seed", `${seed}`], cwd);
+  // The second time, the folder also contains the first comparison.
+  for (let time = 0; time < 2; time++) {
+    const pages = globSync("harness-results/*", { cwd }).map((folder) => `${folder}/report.html`);
+    expect(await compare(...pages.toSorted())).toEqual([1, expect.stringContaining("It began with run 3 of 3")]);
+  }
 });

@@ -1,23 +1,16 @@
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
 import { folderForTest, startHarness } from "../../support/run-harness.ts";
-
-const makeLock = (sleepMs: number) => `import { Redis } from "ioredis";
-const redis = new Redis(process.env.REDIS_URL).on("error", () => {});
-export async function withLock(name, ttlMs, work) {
-  await new Promise((done) => setTimeout(done, ${sleepMs}));
-  if (await redis.set(name, 1, "PX", ttlMs, "NX")) await work().finally(() => redis.del(name));
-}`;
 
 test("--settle repeats the base in its own checkout, and replaces an unclear verdict", async () => {
   const root = folderForTest();
   const [base, head] = [join(root, "base"), join(root, "head")];
   symlinkSync(resolve("node_modules"), join(root, "node_modules"));
-  const load = "--virtual --workers 2 --job-time 5ms --duration 4s --rounds 1 --skip-tests plain-handler,trials,search";
+  const load = "--virtual --duration 10s --rounds 2 --rate 600 --skip-tests plain-handler,trials,search";
   for (const cwd of [base, head]) {
     mkdirSync(cwd);
-    writeFileSync(join(cwd, "lock.mjs"), makeLock(1));
+    copyFileSync("test/fixtures/locks/changed-lock.mjs", join(cwd, "lock.mjs"));
     const lock = ["--lock", "./lock.mjs", "--call", "withLock(name, ttlMs, work)"];
     await startHarness(["lock", ...lock, ...load.split(" "), "--seed", "1"], cwd);
     // Virtual time has no noise, so give the stored runs numbers of duplicates that differ as if by chance.
