@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { formatCommand, formatScan, scanProject } from "../../harness/commands/scan/scan.ts";
@@ -191,6 +192,12 @@ export class LwwText {
   set(text: string) { this.state = [text, Date.now()]; }
   merge(state: State) { if (state[1] > this.state[1]) this.state = state; }
 }`;
+const COUNTER_OF_OPERATIONS = `// A CRDT whose replicas exchange operations.
+export class Tally {
+  value = 0;
+  increment(amount) { this.apply({ amount }); return { amount }; }
+  apply(operation) { this.value += operation.amount; }
+}`;
 const COMMONJS_SET = `class GSet {
   constructor() { this.all = new Set(); }
   add(element) { this.all.add(element); return this; }
@@ -203,6 +210,7 @@ test.each([
   ["src/likes.mjs", 0, COUNTER_FUNCTIONS],
   ["src/text.ts", 1, WALL_CLOCK_CLASS],
   ["set.cjs", 0, COMMONJS_SET],
+  ["src/tally.mjs", 0, COUNTER_OF_OPERATIONS],
 ])("the definition for the CRDT in %s runs, and exits with %d", async (name, code, source) => {
   const cwd = project({ [name]: source });
   const text = formatScan(await scanProject(cwd), cwd);
@@ -310,4 +318,38 @@ test("a CRDT without a merge function is found by its file name, unless it wraps
   };
   expect(await scan("")).toContain("A hand-written CRDT, in src/crdt.ts");
   expect(await scan('import * as Y from "yjs";')).not.toContain("hand-written CRDT, in");
+});
+
+test.each([
+  [
+    "pg-boss's fetch",
+    { "package.json": manifest(["pg-boss"], { start: "node poll.js" }), "poll.js": 'await boss.fetch("mail");' },
+    "app --start 'ADD-JOB {id}' --postgres empty -- npm start",
+  ],
+  [
+    "Celery's queues",
+    { "tasks.py": 'app = Celery("shop")\napp.conf.task_routes = {"send": {"queue": "mail"}}' },
+    "app --start 'ADD-JOB {id}' -- celery -A tasks worker -Q celery,mail",
+  ],
+  [
+    "PostgreSQL in a workspace package",
+    {
+      "db/package.json": manifest(["pg", "knex"], {}, { name: "@shop/db" }),
+      "jobs/package.json": manifest(["bullmq", "@shop/db"], { start: "node main.js" }),
+      "jobs/main.js": `${BULLMQ} new Worker("mail", send);`,
+    },
+    "(cd jobs && app --bullmq mail --postgres 'cd ../db && npx knex migrate:latest' -- npm start)",
+  ],
+])("the scan knows %s", async (_, files, command) => {
+  expect(await listCommands(files)).toEqual([command]);
+});
+
+test("a signal stops a scan that is busy reading", async () => {
+  const source = `${BULLMQ} new Worker("mail", send); ${"queue.add(a.b, { c: [1, 2] });\n".repeat(8_000)}`;
+  const cwd = project(Object.fromEntries(Array.from({ length: 200 }, (_, at) => [`${at}.js`, source])));
+  const run = startHarness(["scan"], cwd);
+  await sleep(3_000);
+  run.kill("SIGTERM");
+  const { exitCode, signal, stdout } = await run;
+  expect([exitCode ?? signal, stdout]).toEqual([expect.toBeOneOf([143, "SIGTERM"]), ""]);
 });

@@ -34,11 +34,11 @@ export function findApiTests(owner: Package, packages: readonly Package[], graph
   const file =
     files.find(sendsWrite) ?? (files.length > 0 ? owner.sources.filter(sendsWrite).find(usesHelper) : undefined);
   if (!file) return [];
-  const database = findDatabaseSetup(owner);
+  const database = findDatabaseSetup(owner, packages);
   // A package that has nothing but tests serves the project's other packages.
   const services = owner.sources.every(({ isTest }) => isTest) ? packages : [owner];
   // Holdfast compares and restores only what is stored in PostgreSQL and Redis.
-  if (!services.some((one) => usesRedis(one) || findDatabaseSetup(one))) return [];
+  if (!services.some((one) => usesRedis(one) || findDatabaseSetup(one, packages))) return [];
   const isNode = JAVASCRIPT.test(file.name);
   const start: StartCommand = isNode ? findStartCommand(owner, graph) : { owner, line: "START-COMMAND" };
   const tests = isNode ? findTestCommand(owner, file) : "pytest";

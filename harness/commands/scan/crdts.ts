@@ -12,8 +12,11 @@ const CRDT_WORD =
   /crdt|last.?writer?.?wins|(vector|logical).?clock|version.?vector|lamport|\bhlc\b|tombstone|replica(?![tb])/i;
 const CRDT_LIBRARY = /["'](yjs|@automerge\/|loro-crdt)/;
 const MERGE = /^merge|Merge$|^join$/;
+/** The method with which a CRDT that exchanges operations takes another replica's. */
+const APPLY = /^(apply|integrate|receive|handle)(Remote\w*|Op|Operation)?$|^remoteOp/;
 const CREATE = /^(create|make|new|empty|init|zero)/;
-const WRITE = /^(inc|dec|add|set|put|remove|del|insert|update|write|assign|enable|disable|push|append|edit|tick)/;
+const WRITE =
+  /^(local[A-Z]|inc|dec|add|set|put|remove|del|insert|update|write|assign|enable|disable|push|append|edit|tick)/;
 const READ =
   /^(get)?(values?|view|read|total|count|elements|items|entries|to(Array|Object)|text|list|query|all)|Value$/i;
 const EXPORT_STATE = /^(get|export)?state$|^(toJSON|serialize|snapshot|export)$/i;
@@ -30,6 +33,7 @@ interface Crdt {
   /** The export that has the members. Undefined if the module exports them directly. */
   owner: Export | undefined;
   members: Member[];
+  /** Takes another replica's state or, if its name matches `APPLY`, one of its operations. */
   merge: Member;
 }
 
@@ -38,7 +42,8 @@ export function findCrdts(owner: Package): Suggestion[] {
   const drafts = sources
     .filter(
       ({ name, text }) =>
-        /merge|join/i.test(text) && [CRDT_TYPE, CRDT_WORD].some((word) => word.test(`${name} ${text}`)),
+        /merge|join|apply|integrate|receive|remoteOp/i.test(text) &&
+        [CRDT_TYPE, CRDT_WORD].some((word) => word.test(`${name} ${text}`)),
     )
     .flatMap((file) => {
       const program = parseSource(file.text, file.path);
@@ -69,7 +74,9 @@ function listCrdts(program: SyntaxNode): Crdt[] {
   const isMerge = ({ name, node }: Member): boolean => MERGE.test(name) && isFunction(node) && node.params.length > 0;
   const owned = exports.flatMap((owner) => {
     const members = listMembers(owner.value).map(([name = "", node]) => ({ name, node }));
-    const merge = members.find(isMerge);
+    const isApply = ({ name, node }: Member) => APPLY.test(name) && isFunction(node) && node.params.length > 0;
+    const hasWrites = isClass(owner.value) && members.some(({ name }) => WRITE.test(name));
+    const merge = members.find(isMerge) ?? (hasWrites ? members.find(isApply) : undefined);
     return merge ? { owner, members, merge } : [];
   });
   const functions = exports
@@ -87,6 +94,7 @@ function suggestTest(owner: Package, file: SourceFile, program: SyntaxNode, crdt
   const path = `${name}.replicas.mjs`;
   const definition = draftDefinition(crdt, `./${file.name}`);
   const notes = [`First save this as ${path}, and check its calls:`, definition.replaceAll(/^/gm, "  ")];
+  if (APPLY.test(crdt.merge.name)) notes.push("The draft assumes that each action returns its operation.");
   if (readsBareWallClock(program) || definition.includes("Date.now()"))
     notes.push(
       "It uses the wall clock. If that decides which write wins, a replica with a slow clock loses later writes. Use a hybrid logical clock: max(Date.now(), the highest stamp seen + 1), with the replica's id to break ties.",
@@ -115,13 +123,16 @@ function draftDefinition({ owner, members, merge }: Crdt, specifier: string): st
     const isCalled = isFunction(member.node) && member.node.kind !== "get";
     return `app.data.${member.name}${isCalled ? `(${given.join(", ")})` : ""}`;
   };
+  const sendsOperations = APPLY.test(merge.name);
   const change = (member: Member, ...given: string[]): string =>
     returnsNewData(member.node, isMethod(member)) ? `(app.data = ${use(member, ...given)})` : use(member, ...given);
   const actions = members
     .filter(({ name, node }) => WRITE.test(name) && isFunction(node) && !/^[gs]et$/.test(node.kind))
     .map((member) => {
       const given = listRequired(member.node).slice(isMethod(member) ? 0 : 1);
-      return `    ${member.name}: (app, pick) => ${change(member, ...given.map((one) => guessArgument(one, member.name)))},`;
+      const guessed = given.map((one) => guessArgument(one, member.name));
+      const call = sendsOperations ? `app.send(${use(member, ...guessed)})` : change(member, ...guessed);
+      return `    ${member.name}: (app, pick) => ${call},`;
     });
   const maker = members.find(({ name, node }) =>
     hasClass ? name === "constructor" : CREATE.test(name) && isFunction(node),
@@ -134,17 +145,26 @@ function draftDefinition({ owner, members, merge }: Crdt, specifier: string): st
       : "{}";
   const exporter = hasClass && !takesInstance(merge.node, ownerName) ? find(EXPORT_STATE) : undefined;
   const reader = find(READ) ?? find(/^get$/);
+  const context = sendsOperations ? "id, send" : "id";
+  const exchange = sendsOperations
+    ? [
+        `  receive: (app, operation) => ${use(merge, "operation")},`,
+        '  network: { order: "causal", survivesDuplicates: false }, // Keep only what your transport guarantees.',
+      ]
+    : [
+        `  state: (app) => ${exporter ? use(exporter) : "app.data"},`,
+        `  merge: (app, theirs) => ${change(merge, "theirs")},`,
+      ];
   const imported = owner === undefined ? `* as ${ownerName}` : owner.isDefault ? ownerName : `{ ${ownerName} }`;
   return [
     'import { defineReplicas } from "holdfast";',
     `import ${imported} from ${JSON.stringify(specifier)};`,
     "export default defineReplicas({",
-    `  create: ({ id }) => ({ id, data: ${create} }),`,
+    `  create: ({ ${context} }) => ({ ${context}, data: ${create} }),`,
     "  actions: {",
     ...(actions.length > 0 ? actions : ["    // Add each way to change app.data: edit: (app, pick) => ..."]),
     "  },",
-    `  state: (app) => ${exporter ? use(exporter) : "app.data"},`,
-    `  merge: (app, theirs) => ${change(merge, "theirs")},`,
+    ...exchange,
     reader
       ? `  view: (app) => ${use(reader)},`
       : "  view: (app) => app.data, // Return only what a user sees, without the replica's id or clock.",

@@ -1,5 +1,6 @@
 // Chooses the value of `--postgres` for a package.
-import { basename, join, posix } from "node:path";
+import { existsSync } from "node:fs";
+import { basename, join, posix, relative } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
@@ -23,14 +24,45 @@ const MIGRATORS = {
   "node-pg-migrate": "npx node-pg-migrate up",
 };
 
+interface DatabaseSetup {
+  setup: string;
+  notes: string[];
+}
+
 /**
  * Undefined if the program does not use PostgreSQL.
  * @param loads the files that the program loads, if they are known
  */
 export function findDatabaseSetup(
   owner: Package,
+  packages: readonly Package[],
   loads?: ReadonlySet<string>,
-): { setup: string; notes: string[] } | undefined {
+): DatabaseSetup | undefined {
+  const own = findOwnSetup(owner, loads);
+  if (own && own.notes.length === 0) return own;
+  // A workspace often keeps its client, its schema or both in a package that the others depend on.
+  const shared = listWorkspaceDependencies(owner, packages).flatMap((other) => {
+    const found = findOwnSetup(other, undefined);
+    return found ? { ...found, setup: relocate(found.setup, relative(owner.folder, other.folder), other) } : [];
+  });
+  return shared.find(({ notes }) => notes.length === 0) ?? own ?? shared[0];
+}
+
+/** The project's packages that a package depends on, directly or not, the nearest first. */
+function listWorkspaceDependencies(owner: Package, packages: readonly Package[]): Package[] {
+  const found = new Set([owner]);
+  for (const { manifest } of found)
+    for (const other of packages) if (dependsOn(manifest, other.manifest.name ?? "")) found.add(other);
+  return [...found].slice(1);
+}
+
+/** Rewrites another package's setup, so that it works from here. @param folder that package's relative path */
+function relocate(setup: string, folder: string, other: Package): string {
+  if (setup === "empty") return setup;
+  return existsSync(join(other.folder, setup)) ? posix.join(folder, setup) : `cd ${shellLiteral(folder)} && ${setup}`;
+}
+
+function findOwnSetup(owner: Package, loads: ReadonlySet<string> | undefined): DatabaseSetup | undefined {
   const { folder, manifest, schemas, sources } = owner;
   const prisma = schemas.find((name) => /provider\s*=\s*"postgres/.test(readSource(join(folder, name))));
   const usesPostgres =

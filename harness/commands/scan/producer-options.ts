@@ -1,8 +1,10 @@
 // Reads from a project's source with which retries its producer adds a BullMQ job. `harness app` does that at every run, so that a gate
 // notices when they change.
+
 import { existsSync } from "node:fs";
 import { join, relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { isFullyKnown } from "./constants.ts";
 import { readPackages } from "./project.ts";
 import { readQueues } from "./queues.ts";
 
@@ -11,9 +13,6 @@ export interface ProducerOptions {
   /** The producer's file, relative to the project. */
   producerFile: string;
 }
-
-const isKnown = (value: unknown): boolean =>
-  typeof value === "object" && value !== null ? Object.values(value).every(isKnown) : value !== undefined;
 
 /**
  * Returns undefined unless the source has producers of this job, and shows the same retries for all of them.
@@ -27,8 +26,17 @@ export function findProducerOptions(
   // Another folder, such as the home folder, may contain many unrelated projects.
   if (!["package.json", "../package.json", "../../package.json"].some((file) => existsSync(join(cwd, file))))
     return undefined;
-  const { workers, producers } = readQueues(readPackages(cwd));
-  const ofQueue = producers.filter((one) => one.queue === queue);
+  return selectProducerOptions(readQueues(readPackages(cwd)), cwd, queue, jobName);
+}
+
+/** Like `findProducerOptions`, for sources that have been read. Only those below `cwd` count. */
+export function selectProducerOptions(
+  { workers, producers }: ReturnType<typeof readQueues>,
+  cwd: string,
+  queue: string,
+  jobName: string | undefined,
+): ProducerOptions | undefined {
+  const ofQueue = producers.filter((one) => one.queue === queue && !relative(cwd, one.file.path).startsWith(".."));
   const named = ofQueue.filter((one) => one.jobName === (jobName ?? queue));
   const possible = ofQueue.filter((one) =>
     jobName === undefined ? !workers.some(({ file }) => file === one.file) : one.jobName === undefined,
@@ -37,6 +45,6 @@ export function findProducerOptions(
     jobOptions: { attempts: options.attempts, ...("backoff" in options && { backoff: options.backoff }) },
     producerFile: relative(cwd, file.path),
   }));
-  if (!first || !isKnown(first.jobOptions)) return undefined;
+  if (!first || !isFullyKnown(first.jobOptions)) return undefined;
   return others.every(({ jobOptions }) => isDeepStrictEqual(jobOptions, first.jobOptions)) ? first : undefined;
 }

@@ -1,12 +1,14 @@
 // The packages and source files of the project that `harness scan` reads.
+
 import { existsSync, statSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { globSync } from "tinyglobby";
 import { groupBy } from "../../core/collections.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { listSpecifiers, readSource, resolveProjectFile } from "../../lock/call/imports.ts";
+import { listSpecifiers, readSource } from "../../lock/call/imports.ts";
 import { type Manifest, readManifest } from "../manifest.ts";
+import { resolveImport } from "./resolve.ts";
 
 export interface SourceFile {
   /** The absolute path. */
@@ -88,18 +90,33 @@ export function isInstalled({ folder, manifest }: Package): boolean {
 
 /** The project files that a file imports directly. */
 export const listImportedFiles = (from: string): string[] =>
-  listSpecifiers(readSource(from)).flatMap((specifier) => resolveProjectFile({ specifier, from }) ?? []);
+  listSpecifiers(readSource(from)).flatMap((specifier) => resolveImport(specifier, from) ?? []);
 
 /** Follows imports between a project's files. */
 export class ImportGraph {
   readonly #imports = new Map<string, string[]>();
 
+  readonly #loaded = new Map<string, ReadonlySet<string>>();
+
+  #listImports(from: string): string[] {
+    return getOrCompute(this.#imports, from, () => listImportedFiles(from));
+  }
+
   /** The file itself, and every project file that loading it loads. */
-  listLoadedFiles(entry: string): Set<string> {
-    const files = new Set([entry]);
-    for (const from of files) {
-      for (const file of getOrCompute(this.#imports, from, () => listImportedFiles(from))) files.add(file);
-    }
-    return files;
+  listLoadedFiles(entry: string): ReadonlySet<string> {
+    return getOrCompute(this.#loaded, entry, () => {
+      const files = new Set([entry]);
+      for (const from of files) for (const file of this.#listImports(from)) files.add(file);
+      return files;
+    });
+  }
+
+  /** The file itself, and those of `candidates` that load it. */
+  listLoaders(file: SourceFile, candidates: readonly SourceFile[]): SourceFile[] {
+    const edges = candidates.flatMap((from) => this.#listImports(from.path).map((to) => ({ from, to })));
+    const importers = groupBy(edges, ({ to }) => to);
+    const loaders = new Set([file]);
+    for (const { path } of loaders) for (const { from } of importers.get(path) ?? []) loaders.add(from);
+    return [...loaders];
   }
 }

@@ -1,8 +1,11 @@
 // Reads from the source which BullMQ or Bull queues a project's workers serve, and how its producers add jobs to them.
 
+import { basename } from "node:path";
+import { getOrCompute } from "../../core/remembered.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
-import { Constants, HAS_UNKNOWN_FIELDS, type QueueValue, type Scope } from "./constants.ts";
+import { Constants, HAS_UNKNOWN_FIELDS, type QueueValue, type Scope, UNKNOWN_OBJECT } from "./constants.ts";
+import { isClass } from "./exports.ts";
 import { JAVASCRIPT, listImportedFiles, type Package, type SourceFile } from "./project.ts";
 import { isFunction, nameOf, type SyntaxNode } from "./syntax.ts";
 
@@ -41,15 +44,23 @@ interface Call {
   values: unknown[];
 }
 
+/** A helper with a common name, such as `run`, seems to be called all over a large project. */
+const MAX_HELPER_CALLERS = 30;
+
 export function readQueues(packages: readonly Package[]): { workers: QueueWorker[]; producers: QueueProducer[] } {
   const sources = packages.flatMap(({ sources }) => sources).filter((one) => !one.isTest && JAVASCRIPT.test(one.name));
   const constants = new Constants();
+  const helperCalls = new Map<string, Call[]>();
 
   /**
    * Lists the calls of functions with this name. A call in a helper is listed once for each call of that helper, if the
    * helper's arguments make more of its own known.
    */
-  function listCalls(files: readonly SourceFile[], name: string, followsHelpers = true): Call[] {
+  function listCalls(
+    files: readonly SourceFile[],
+    name: string,
+    { followsHelpers = true, needsQueue = false } = {},
+  ): Call[] {
     const pattern = new RegExp(String.raw`\b${name.replaceAll("$", "\\$")}\s*[(<]`);
     return files
       .filter(({ text }) => pattern.test(text))
@@ -57,21 +68,41 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
         constants.parse(file.path).nodes.flatMap(([node, ancestors]) => {
           if (!node.callee || nameOf(node.callee) !== name) return [];
           const callIn = (scope: Scope, place: SourceFile): Call => {
-            const values = node.arguments.map((one: SyntaxNode) => constants.evaluate(one, scope));
+            const values = constants.evaluateArguments(node.arguments, scope);
             return { file: place, scope, callee: node.callee, values };
           };
           const at = ancestors.findIndex(isFunction);
           const helper = ancestors[at];
-          const scope = helper ? constants.enter(helper, [], { file: file.path }) : { file: file.path };
+          const scope = helper ? constants.enter(helper, undefined, { file: file.path }) : { file: file.path };
+          if (needsQueue && !mayBeQueue(node.callee.object, scope)) return [];
           const direct = callIn(scope, file);
           const helperName = helper && (nameOf(helper.id ?? helper.key) ?? nameOf(ancestors[at + 1]?.id));
-          if (!direct.values.includes(undefined) || !helperName || !followsHelpers) return [direct];
-          const through = listCalls(sources, helperName, false)
+          if (direct.values.every(isKnown) || !helperName || !followsHelpers) return [direct];
+          const through = listHelperCalls(helperName, file, helper.key ? nameOf(ancestors.find(isClass)) : undefined)
+            // A helper may have the name of the function that it calls.
+            .filter((outer) => outer.callee !== node.callee)
             .map((outer) => callIn(constants.enter(helper, outer.values, { file: file.path }), outer.file))
             .filter((call) => countKnown(call) > countKnown(direct));
           return through.length > 0 ? through : [direct];
         }),
       );
+  }
+
+  const mayBeQueue = (receiver: SyntaxNode | undefined, scope: Scope): boolean =>
+    Object(constants.evaluate(receiver, scope)).isQueue ||
+    /queue/i.test(nameOf(receiver?.callee ?? receiver?.object ?? receiver) ?? "") ||
+    scope.parameters?.has(receiver?.name) === true;
+
+  /** Parsing is what takes time, so only the files that name the helper's class or file are searched for a method's calls. */
+  function listHelperCalls(name: string, home: SourceFile, className: string | undefined): Call[] {
+    return getOrCompute(helperCalls, `${home.path} ${name}`, () => {
+      const stem = basename(home.name).replace(JAVASCRIPT, "");
+      const mayCall = ({ text }: SourceFile) =>
+        (text.includes(`${name}(`) || text.includes(`${name}<`)) &&
+        (className === undefined || text.includes(className) || text.includes(`/${stem}`));
+      const files = [home, ...sources.filter((file) => file !== home && mayCall(file))];
+      return listCalls(files.slice(0, MAX_HELPER_CALLERS), name, { followsHelpers: false });
+    });
   }
 
   const importsLibrary = (text: string): boolean => /["'](@nestjs\/)?bull(mq)?["']/.test(text);
@@ -83,7 +114,8 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
         !text.includes("worker_threads") &&
         listImportedFiles(path).map(readSource).some(importsLibrary)),
   );
-  const findOwner = (file: SourceFile): Package => packages.find(({ sources }) => sources.includes(file))!;
+  const owners = new Map(packages.flatMap((owner) => owner.sources.map((file) => [file, owner] as const)));
+  const findOwner = (file: SourceFile): Package => owners.get(file)!;
   const workers: (Pick<QueueWorker, "library" | "file"> & { name: unknown; handled?: string | undefined })[] = [
     ...[...listCalls(users, "Worker"), ...listCalls(users, "Processor")].map(({ file, values: [name] }) =>
       /["']@nestjs\/bull["']/.test(file.text)
@@ -106,6 +138,7 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
   const adds = listCalls(
     sources.filter(({ text }) => /queue|bull/i.test(text)),
     "add",
+    { needsQueue: true },
   ).flatMap(({ file, callee, scope, values }) => {
     const queue = Object(constants.evaluate(callee.object, scope)) as Partial<QueueValue>;
     // Bull's jobs need no name.
@@ -169,11 +202,13 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
   return { workers: workers.map(describeWorker), producers };
 }
 
-const UNKNOWN_OBJECT = { [HAS_UNKNOWN_FIELDS]: true };
-
 /** Reads the options that follow a call's first `required` arguments. */
 const readLastArgument = (values: readonly unknown[], required: number): object =>
   values.length > required ? Object(values.at(-1) ?? UNKNOWN_OBJECT) : {};
 
-const countKnown = ({ values }: Call): number => values.filter((value) => value !== undefined).length;
+const hasUnknownRetries = (options: RetryOptions): boolean =>
+  (["attempts", "backoff"] as const).some((key) => key in options && options[key] === undefined);
+const isKnown = (value: unknown): boolean =>
+  value !== undefined && !(HAS_UNKNOWN_FIELDS in Object(value)) && !hasUnknownRetries(Object(value));
+const countKnown = ({ values }: Call): number => values.filter(isKnown).length;
 const asText = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);

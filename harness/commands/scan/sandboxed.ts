@@ -13,4 +13,9 @@ export interface ScanOutput {
 }
 
 export const scanInSandbox = (task: ScanTask, io: CommandIo): Promise<ScanOutput> =>
-  runInSandbox("harness/commands/scan/entry.js", task, planDefaultSandbox(task.folder), io);
+  runInSandbox(
+    "harness/commands/scan/entry.js",
+    task,
+    { ...planDefaultSandbox(task.folder), isKilledOnAbort: true },
+    io,
+  );

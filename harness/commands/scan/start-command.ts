@@ -24,6 +24,7 @@ const OTHER_PURPOSE = /test|lint|format|build|migrat|seed|debug|^(pre|post)|^db:
 /** A maintenance script may load more of the project than its entry point does. */
 const isEntryName = ({ name }: SourceFile): boolean =>
   /start|main|index|server|app\b|worker|consumer/i.test(posix.basename(name));
+const MAX_MEASURED_PROGRAMS = 10;
 const OUTPUT_FOLDER = /^(dist|build|lib|out)\//;
 
 export const formatAppCommand = (harness: string, { line, build }: StartCommand): string =>
@@ -50,10 +51,14 @@ export function findStartCommand(
   const [best] = candidates.sort((a, b) => rank(a) - rank(b));
   if (best) return best;
   // No script fits, so start the largest program that contains the worker or opens a port.
-  const [entry] = owner.sources
-    .filter(({ name, text, isTest }) => !isTest && JAVASCRIPT.test(name) && (worker || /\.listen\(/.test(text)))
+  const files = owner.sources.filter(({ name, isTest }) => !isTest && JAVASCRIPT.test(name));
+  const programs = worker ? graph.listLoaders(worker.file, files) : files.filter(({ text }) => /\.listen\(/.test(text));
+  const [entry] = programs
+    .toSorted(
+      (a, b) => Number(isEntryName(b)) - Number(isEntryName(a)) || a.name.split("/").length - b.name.split("/").length,
+    )
+    .slice(0, MAX_MEASURED_PROGRAMS)
     .map((file) => ({ file, loads: graph.listLoadedFiles(file.path) }))
-    .filter(({ loads }) => !worker || loads.has(worker.file.path))
     .sort((a, b) => Number(isEntryName(b.file)) - Number(isEntryName(a.file)) || b.loads.size - a.loads.size);
   return entry ? { owner, line: formatRun(entry.file, owner), loads: entry.loads } : { owner, line: "START-COMMAND" };
 }

@@ -1,19 +1,21 @@
 // Suggests the worker test for each queue worker.
+
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
+import { isFullyKnown } from "./constants.ts";
 import { findDatabaseSetup } from "./database.ts";
-import { findProducerOptions } from "./producer-options.ts";
+import { selectProducerOptions } from "./producer-options.ts";
 import { type ImportGraph, JAVASCRIPT, listImportedFiles, type Package, type Suggestion } from "./project.ts";
 import { type QueueWorker, readQueues } from "./queues.ts";
 import { findStartCommand, formatAppCommand } from "./start-command.ts";
 import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
 /** The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a worker. */
-const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string) => string }[] = [
-  { name: "pg-boss", pattern: /\.work[(<]/ },
+const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string, owner: Package) => string }[] = [
+  { name: "pg-boss", pattern: /\.work[(<]|boss\w*(\(\))?\)?[?!]?\.fetch[(<]/i },
   { name: "graphile-worker", pattern: /\b(taskList|taskDirectory|runTaskList)\b/ },
   { name: "bee-queue", pattern: /\.process\(/ },
-  { name: "Celery", pattern: /= *Celery\(/, start: (module) => `celery -A ${module} worker` },
+  { name: "Celery", pattern: /= *Celery\(/, start: formatCeleryWorker },
   { name: "RQ", pattern: /^from rq import .*\bQueue\b/m, start: () => "rq worker --url {url}" },
   { name: "Sidekiq", pattern: /include Sidekiq::(Job|Worker)/, start: () => "bundle exec sidekiq" },
 ];
@@ -21,22 +23,28 @@ const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: s
 export const QUEUE_NAMES: readonly string[] = ["BullMQ", "Bull", ...OTHER_QUEUES.map(({ name }) => name)];
 
 export function findWorkers(packages: readonly Package[], graph: ImportGraph): Suggestion[] {
-  const workers = readQueues(packages)
-    .workers.sort((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
+  const queues = readQueues(packages);
+  const workers = queues.workers
+    .toSorted((a, b) => Number(b.queue !== undefined) - Number(a.queue !== undefined))
     .filter(({ queue }, at, all) => all.findIndex((other) => other.queue === queue) === at);
   return [
-    ...workers.map((worker) => suggestWorkerTest(worker, packages, graph)),
+    ...workers.map((worker) => suggestWorkerTest(worker, queues, packages, graph)),
     ...packages.flatMap((owner) => findOtherWorkers(owner, packages, graph)),
   ];
 }
 
-function suggestWorkerTest(worker: QueueWorker, packages: readonly Package[], graph: ImportGraph): Suggestion {
+function suggestWorkerTest(
+  worker: QueueWorker,
+  queues: ReturnType<typeof readQueues>,
+  packages: readonly Package[],
+  graph: ImportGraph,
+): Suggestion {
   const { library, file, queue } = worker;
   const start = findStartCommand(worker.owner, graph, { file, packages });
-  const database = findDatabaseSetup(start.owner, start.loads);
+  const database = findDatabaseSetup(start.owner, packages, start.loads);
   const job = queue === undefined ? undefined : guessJob(worker, queue);
   // A run that finds the producer reads its options itself. A copy in the command would go stale.
-  const isReadByRun = job && findProducerOptions(start.owner.folder, job.queue, job.name) !== undefined;
+  const isReadByRun = job && selectProducerOptions(queues, start.owner.folder, job.queue, job.name) !== undefined;
   const flags: CommandLineFlags = {
     ...(job &&
       (library === "Bull"
@@ -61,7 +69,7 @@ function suggestWorkerTest(worker: QueueWorker, packages: readonly Package[], gr
       ...(job?.data ? [`Check the values in ${flags.data ? "--data" : "--start"}.${rows}`] : []),
       ...(job && !job.options
         ? [
-            `The producer's retry options were not found. Add them ${flags.bullmq ? "with --job-options" : "in --start"}.`,
+            `The producer's retry options could not be read. Add them ${flags.bullmq ? "with --job-options" : "in --start"}.`,
           ]
         : []),
       ...(database?.notes ?? []),
@@ -77,17 +85,18 @@ interface Job {
   options: string | undefined;
 }
 
-function guessJob({ file, jobName, data: sent, options: { attempts, backoff } }: QueueWorker, queue: string): Job {
+function guessJob({ file, jobName, data: sent, options }: QueueWorker, queue: string): Job {
   // The handler is in the worker's file, or in a file that it imports.
   const handler =
     [file.text, ...listImportedFiles(file.path).map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ??
     file.text;
+  const retries = { attempts: options.attempts, ...("backoff" in options && { backoff: options.backoff }) };
   const data = { ...Object.fromEntries(listDataFields(handler).map((key) => [key])), ...Object(sent) };
   return {
     queue,
     name: jobName ?? DISPATCH.exec(handler)?.[1],
     data: Object.keys(data).length > 0 ? JSON.stringify(data, fillIn) : undefined,
-    options: typeof attempts === "number" ? JSON.stringify({ attempts, backoff: keepKnown(backoff) }) : undefined,
+    options: typeof retries.attempts === "number" && isFullyKnown(retries) ? JSON.stringify(retries) : undefined,
   };
 }
 
@@ -133,9 +142,19 @@ function fillIn(key: string, value: unknown): unknown {
   return value !== undefined && isData ? value : (PLACEHOLDERS.find(([name]) => name.test(key))?.[1] ?? "{id}");
 }
 
-/** A backoff is useful only if all its values are known. */
-const keepKnown = (backoff: unknown): unknown =>
-  Object.values(Object(backoff)).includes(undefined) ? undefined : backoff;
+/** Matches a queue's name in a route, a task's decorator, a call or `task_queues`. */
+const CELERY_QUEUE = /\bqueue["']?\s*[=:]\s*["']([\w.-]+)["']|\bQueue\(\s*(?:name\s*=\s*)?["']([\w.-]+)["']/gi;
+const CELERY_DEFAULT_QUEUE = /default_queue["']?\s*[=:]\s*["']([\w.-]+)["']/i;
+
+/** Without `-Q`, a worker does not serve the queues to which only routes lead. */
+function formatCeleryWorker(module: string, { sources }: Package): string {
+  const texts = sources.flatMap(({ name, text, isTest }) => (name.endsWith(".py") && !isTest ? text : []));
+  const named = texts
+    .filter((text) => /celery|task/i.test(text))
+    .flatMap((text) => [...text.matchAll(CELERY_QUEUE)].map(([, routed, declared]) => routed ?? declared));
+  const [usual = "celery"] = texts.flatMap((text) => CELERY_DEFAULT_QUEUE.exec(text)?.[1] ?? []);
+  return `celery -A ${module} worker${named.length > 0 ? ` -Q ${[...new Set([usual, ...named])]}` : ""}`;
+}
 
 function findOtherWorkers(owner: Package, packages: readonly Package[], graph: ImportGraph): Suggestion[] {
   return OTHER_QUEUES.flatMap(({ name, pattern, start: startOf }) => {
@@ -146,8 +165,8 @@ function findOtherWorkers(owner: Package, packages: readonly Package[], graph: I
     );
     if (!file) return [];
     const module = file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
-    const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module) };
-    const database = findDatabaseSetup(start.owner);
+    const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module, owner) };
+    const database = findDatabaseSetup(start.owner, packages);
     const command = formatRerunCommand("app", {
       start: "ADD-JOB {id}",
       postgres: database?.setup,
