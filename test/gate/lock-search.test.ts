@@ -42,14 +42,13 @@ test("a check-then-set lock is advised to use NX, even if its value is constant"
   expect(stdout.replace(/\s+/g, " ")).toMatch(/1\) .* The SET lacks NX\. .*Fix: Take the key in one step.* FAILED/);
 });
 
-test("a defect names the nearest run that passes", async () => {
+test("a defect omits the nearest run that passes if that only lacks the fault's error", async () => {
   const lock = ["--lock", resolve("test/fixtures/locks/from-applications.mjs"), "--seed", "1", "--time", "1ms"];
   const { stdout } = await startHarness(
     ["explore", ...lock, "--call", "renewing(name, ttlMs, work, true, 2)"],
     folderForTest(),
   );
   expect(stdout).toContain("1 defect in");
-  expect(stdout.replace(/\s+/g, " ")).toMatch(
-    /Passes: Without the fault\. Worker \d's EVAL at \S+ then returns 1\. Here it returns READONLY/,
-  );
+  expect(stdout).toContain("READONLY");
+  expect(stdout).not.toContain("Passes:");
 });

@@ -33,8 +33,6 @@ export function contrastWithPassingJob({
     return { text, step: timeline.indexOf(differing) };
   }
   const usual = after.filter(({ replyWithoutFault }) => replyWithoutFault !== undefined);
-  if (outcome === "repeated" && usual.length > 0)
-    return { text: "Without the fault. No reply from a database tells the second attempt apart from a first one." };
   const write = usual.findLast((entry) => entry.process === timeline[0]!.process && mayWrite(entry));
   // If the queue saw the attempt fail, the worker did not take it for a success.
   if (!write || (ending && ending.state !== "completed") || (outcome !== "lost" && outcome !== "half-done"))

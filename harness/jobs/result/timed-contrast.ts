@@ -37,7 +37,8 @@ export function contrastWithBaselineJob(
     .flatMap((passing) => (passing.length > 0 ? [findFirstDifference(own, passing) ?? NO_DIFFERENCE] : []));
   if (own.length === 0 || differences.length === 0) return { evidence };
   const { failing, passing } = maxBy(differences, (one) => (one.failing ?? one.passing)?.at ?? Infinity);
-  if (!failing && !passing) return { evidence };
+  // An error in place of the usual reply only repeats the fault.
+  if ((!failing && !passing) || failing?.outcome === "error") return { evidence };
   const usual = !passing
     ? "It needs no further command"
     : failing?.action === passing.action

@@ -140,7 +140,10 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     .find(({ detail }) => detail.worker === execution.worker && keyChangeOf(detail).kind === "write");
   const [fault] = round.faultsDuring(asking, execution.worker);
   const ignoresReply = () => {
-    const fix = fault && !fault.effects.clock ? FAIL_CLOSED_ADVICE : "Grant the lock only if Redis answers OK.";
+    // A lock that only obeyed SETNX would never get past a dead holder's key, which has no TTL.
+    const withTtl = sent?.detail.command === "SETNX" ? "Take the key in one step, with SET key token NX PX ttl. " : "";
+    const fix =
+      withTtl + (fault && !fault.effects.clock ? FAIL_CLOSED_ADVICE : "Grant the lock only if Redis answers OK.");
     if (sent && nodes === 1)
       return provenCause(`${formatCommand(sent)} wrote nothing, and the lock was granted anyway.`, fix);
     if (fault)

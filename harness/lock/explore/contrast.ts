@@ -4,7 +4,7 @@ import type { Contrast } from "../../results/explore-schema.ts";
 import { findFirstDifference } from "../../search/contrast.ts";
 import { LockCallSiteRecorder, type LockCommand } from "./lock-calls.ts";
 import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
-import { MAX_JOB_WITHIN_TTL_MS, needsProxy, outlivesLease, type Schedule } from "./schedule.ts";
+import { needsProxy, type Schedule } from "./schedule.ts";
 import { withoutEachFault } from "./shrink.ts";
 
 const passes = (played: ExecutedSchedule | undefined): boolean =>
@@ -26,10 +26,7 @@ export async function contrastWithPassingRun(
     const which = schedule.faults.length === 1 ? "" : `${ORDINALS[index] ?? "last"} `;
     return { change: `Without the ${which}fault`, difference: describeDifference(played, calls, passingCalls) };
   }
-  if (!schedule.jobs.some(outlivesLease)) return undefined;
-  // Shorter jobs go to other workers, so the two runs' commands are not compared.
-  const jobs = schedule.jobs.map((job) => ({ ...job, forMs: Math.min(job.forMs, MAX_JOB_WITHIN_TTL_MS) }));
-  return passes(await play({ ...schedule, jobs })) ? { change: "If no job outlasts the TTL" } : undefined;
+  return undefined;
 }
 
 function describeDifference(
