@@ -33,6 +33,11 @@ export async function playTrial(
   );
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
   if (isRedelivered(trial) || mode === "overtaken") return await runJobDeliveryTest(player, trial, contenders[0]!);
+  if (mode === "paused-alone") {
+    const answer = await testbed.jobs!.deliverSlowly(contenders[0]!);
+    await stubs.callBackAfter(() => testbed.waitBeforeReading(backgroundMs));
+    return await player.readOutcome([answer]);
+  }
   if (mode === "claimed-together") {
     let wasClaimContested = false;
     await testbed.withFaults(async () => {

@@ -113,6 +113,8 @@ const crashStepSchema = z.object({
   source: sourceExcerptSchema.optional(),
   /** True if the job stayed in a Bull or BullMQ queue that no process checks for stalled jobs. */
   lacksStalledCheck: z.boolean().optional(),
+  /** True if the fault left a key behind that a successful attempt deletes. */
+  keepsLock: z.boolean().optional(),
   /** True if a known queue had already let go of the job when the fault hit. */
   wasAcknowledged: z.boolean().optional(),
   /** How a job of a known queue ended. `retried`: it was completed after a failed attempt. */

@@ -59,10 +59,14 @@ export interface Load {
 export const STAYS_AFTER_MS = 15_000;
 
 /** A UUID of version 4, which is the same for the same seed and job. */
-export function makeUuid(seed: number, id: string): string {
+function makeUuid(seed: number, id: string): string {
   const hex = createHash("sha1").update(`${seed} ${id}`).digest("hex");
   return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
 }
+
+/** The `{uuid}` of a job from `--bullmq`. It is the same in every run, so that the user's seed rows can have it too. */
+export const makeJobUuid = (id: number | string): string =>
+  `${String(id).padStart(8, "0")}-0000-4000-8000-${String(id).padStart(12, "0")}`;
 
 export function createLoad(options: LoadOptions): Load {
   const { work, nextId, isFaultFree, runProducer, recorder, http, isClient, producedNs } = options;
@@ -125,7 +129,7 @@ export function createLoad(options: LoadOptions): Load {
 
   async function addJob(tries: number | undefined): Promise<void> {
     const id = String(nextId());
-    const uuid = makeUuid(options.seed, id);
+    const uuid = work.from === "bullmq" ? makeJobUuid(id) : makeUuid(options.seed, id);
     recorder.noteOffer(id, "data" in work ? uuid : undefined);
     const isAccepted = await addOne({ id, uuid }, tries);
     recorder.noteOfferEnd(id, isAccepted);

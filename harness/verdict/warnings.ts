@@ -37,6 +37,7 @@ export const WARNING_KINDS = {
   "lock: findings": "It repeats findings that LOCK_FINDING_WARNINGS lists.",
 
   "app: fault not injected": "Its trial is repeated, or makes the run UNKNOWN.",
+  "app: unconfirmed loss": ONLY_BESIDE_A_FAILURE,
   "app: expired lock": NEEDS_DECLARATION,
   "app: stopped timer": NEEDS_DECLARATION,
   "app: unguarded release": "It makes the run UNKNOWN if pauses were tested, unless the user declares it harmless.",

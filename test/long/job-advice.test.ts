@@ -9,6 +9,7 @@ describe.each([
   ["marker", "provider-error", "mark the job as done after its call"],
   ["postpone", "worker-kill", "job.moveToDelayed"],
   ["release", "provider-error", "Release the job's lock"],
+  ["releaseOrSkip", "provider-error", "in a `finally` block"],
   ["attempts", "provider-error", "`attempts` and `backoff`"],
   ["throws", "provider-error", "Throw when the call fails"],
   ["awaits", "worker-kill", "Await the call"],

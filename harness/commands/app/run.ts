@@ -79,7 +79,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const runRows: Record<Runner, () => Promise<void>> = {
       async stepped() {
         const { runSteppedRows } = await import("./stepped.ts");
-        await runSteppedRows({ request, redis: redis!, run, io, seen, saveProgress, continues });
+        await runSteppedRows({ request, redis: redis!, run, io, seen, saveProgress, announce, continues });
       },
       async timed() {
         timed = await runTimedRows({ request, redis, run, io, known, seen });

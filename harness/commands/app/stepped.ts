@@ -1,6 +1,8 @@
 // Runs the stepped rows of the table of situations: learns one job's effects in the redelivery test, and then gives that job a crash at
 // each step, SIGTERM, and faults of its providers.
+
 import { relative, resolve } from "node:path";
+import { formatJobTitle } from "../../jobs/findings.ts";
 import type { StagedFault } from "../../jobs/result/worker-findings.ts";
 import { isRequired, isSearched, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
@@ -37,6 +39,8 @@ export interface SteppedRun {
   seen: WorkerObservations;
   /** Stores and announces what has been seen so far, so that an interruption keeps it. */
   saveProgress(): void;
+  /** Prints a sentence, unless it has been printed before. */
+  announce(text: string): void;
   /** Whether the run goes on to another situation. */
   continues(): boolean;
 }
@@ -78,7 +82,7 @@ async function runFirstJob({ request: { plan, redelivery: search }, run, io, see
 }
 
 async function injectFaults(
-  { io, seen, saveProgress, continues }: SteppedRun,
+  { io, seen, saveProgress, announce, continues }: SteppedRun,
   faults: readonly StagedFault[],
   prepared: PreparedJob,
   show: ShowActivity,
@@ -94,6 +98,7 @@ async function injectFaults(
   function noteOutcome(fault: StagedFault, outcome: CrashStep[] | Obstacle): void {
     if (Array.isArray(outcome)) for (const step of outcome) addSource(step, io.cwd);
     seen.outcomes[fault] = outcome;
+    seen.suspicion = undefined;
     noteCheckFailures(fault);
     saveProgress();
   }
@@ -121,6 +126,14 @@ async function injectFaults(
     const { needsStubs, when } = getSituation(fault);
     if ((needsStubs && seen.job!.calls.length === 0) || !continues()) continue;
     show(when);
+    const suspected = new Set<string>();
+    prepared.job.testbed.onSuspicion = (after, isSuspected) => {
+      if (isSuspected) suspected.add(after);
+      else suspected.delete(after);
+      seen.suspicion = suspected.size > 0 ? `${formatJobTitle("lost", when)}, after ${[...suspected][0]}.` : undefined;
+      if (isSuspected && !seen.outcomes[fault]) announce(`Suspected: ${formatJobTitle("lost", when)}. Confirming it.`);
+      saveProgress();
+    };
     noteOutcome(
       fault,
       fault === "worker-kill"

@@ -23,6 +23,8 @@ export interface SandboxedWork extends SandboxPolicy, RealFiles {
   requiredPorts: readonly number[];
   /** The files that Holdfast itself creates in the project, such as that of `--emit-test`. */
   outputFiles: readonly string[];
+  /** True for work that has nothing to save, and may be too busy to notice a request to stop. */
+  isKilledOnAbort?: boolean;
 }
 
 /**
@@ -65,7 +67,7 @@ export async function runInSandbox<Value>(
 async function serve(
   { child, port, settings, forwarded }: OpenSandbox,
   task: unknown,
-  { outputFiles }: SandboxedWork,
+  { outputFiles, isKilledOnAbort }: SandboxedWork,
   supervisor: Supervisor,
   io: CommandIo,
 ): Promise<unknown> {
@@ -110,7 +112,7 @@ async function serve(
       });
     },
   });
-  const abort = () => channel.notify("abort", messageOf(signal.reason));
+  const abort = () => (isKilledOnAbort ? child.kill("SIGKILL") : channel.notify("abort", messageOf(signal.reason)));
   if (signal.aborted) abort();
   signal.addEventListener("abort", abort);
   try {
@@ -120,7 +122,7 @@ async function serve(
     if (!isReported) tell("");
     return value;
   } catch (error) {
-    if (signal.aborted) throw messageOf(error) === messageOf(signal.reason) ? signal.reason : error;
+    if (signal.aborted) throw isKilledOnAbort || messageOf(error) === messageOf(signal.reason) ? signal.reason : error;
     // A process that exits with a code of its own has printed the reason, such as a failed mount.
     if (child.exitCode)
       throw new HarnessError(`${messageOf(error)}.`, { code: "SANDBOX_ENDED", exitCode: Math.max(child.exitCode, 64) });

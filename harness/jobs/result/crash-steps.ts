@@ -2,6 +2,7 @@
 
 import { formatNanoseconds } from "../../core/words.ts";
 import type { CrashStep, ExtraCrashOutcome } from "../../results/app-schema.ts";
+import { isFileTable } from "../../service/data/job-files.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
 
@@ -24,13 +25,17 @@ export function showValues({ differences = [] }: CrashStep): string[] {
   return texts.length > 0 ? [`After recovery, ${texts.slice(0, MAX_SHOWN_DIFFERENCES).join("; ")}${more}.`] : [];
 }
 
-const affectsOnlyData = ({ affected = [], differences = [] }: CrashStep): boolean =>
+export const affectsOnlyData = ({ affected = [], differences = [] }: CrashStep): boolean =>
   differences.length > 0 && affected.every((subject) => subject.startsWith("the write"));
+
+/** A difference begins with the name of its field, or of its table if whole rows differ. */
+export const nameDifferingData = ({ differences = [] }: CrashStep): string[] => [
+  ...new Set(differences.map(({ text }) => text.split(": ", 1)[0]!)),
+];
 
 export function suggestIgnoring(step: CrashStep): string[] {
   if (!affectsOnlyData(step)) return [];
-  // A difference begins with the name of its field, or of its table if whole rows differ.
-  const names = [...new Set(step.differences!.map(({ text }) => text.split(": ", 1)[0]))];
+  const names = nameDifferingData(step);
   return [
     `If that is harmless, as with a counter of attempts, pass --scenario a file with \`export default { ignore: ${JSON.stringify(names)} }\`.`,
   ];
@@ -42,6 +47,8 @@ export function suggestFix(step: FailedStep, library?: string): string | undefin
   if (step.outcome === "lost" && step.kind === "several jobs")
     return "Acknowledge each job only after its own work, and requeue all of a dead worker's jobs before you remove its consumer or list.";
   if (!affectsOnlyData(step)) return undefined;
+  // No transaction covers a file.
+  if (step.differences!.some(({ field }) => isFileTable(field))) return undefined;
   const ofFollowUp = step.outcome === "repeated" && adviseOnFollowUp(step.differences!.map(({ field }) => field));
   if (ofFollowUp) return ofFollowUp;
   const atomically = step.differences!.every(({ field }) => field.startsWith("Redis "))

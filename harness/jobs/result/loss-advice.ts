@@ -9,7 +9,8 @@ const markAfterwards = ({ text }: TimelineEntry): string =>
   `The retry stopped at an earlier write. If that is a lock, wait or postpone the job instead of finishing it. Otherwise, mark the job as done after its call, not before. ${nameOnceFile(/^(INSERT|UPDATE|WITH)\b/i.test(text))} does both.`;
 const POSTPONE =
   "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
-const RELEASE_ON_FAILURE = "Release the job's lock or claim when its call fails, so that a retry can take it.";
+const RELEASE_ON_FAILURE =
+  "Release the job's lock or claim when its call fails, in a `finally` block, so that a retry can take it.";
 const FAIL_WITH_CALL =
   "Throw when the call fails, and await it, so that the queue retries the job. fetch and some SDKs only return the error.";
 const ADD_RETRIES =
@@ -61,6 +62,7 @@ export function adviseOnFailedCall(step: FailedStep, library: string, hasRetries
   const blocking = findBlockingWrite(step);
   if (state === "failed" && !hasRetries) return RETRY_OPTIONS[library] ?? ADD_RETRIES;
   if (state === "failed") return blocking ? RELEASE_ON_FAILURE : undefined;
+  if (blocking && step.keepsLock) return RELEASE_ON_FAILURE;
   if (blocking && state !== "completed") return markAfterwards(blocking);
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
   const mayDeleteJobs = isBull(library) || library === "graphile-worker";

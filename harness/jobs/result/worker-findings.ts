@@ -11,9 +11,11 @@ import { MIN_OUTAGE_MS } from "../stepped/live-faults.ts";
 import { MAX_SILENCE_MS } from "../stepped/slow-provider.ts";
 import { contrastWithPassingJob } from "./contrast.ts";
 import {
+  affectsOnlyData,
   doubtLogLine,
   explainCrashInQueue,
   type FailedStep,
+  nameDifferingData,
   showValues,
   suggestFix,
   suggestIgnoring,
@@ -42,6 +44,13 @@ function describeCause(fault: StagedFault, { after, kind, refusal, outcome }: Fa
   if (fault === "provider-error") return `${nameProvider([after])} refuses with ${refusal}`;
   if (kind === "child process") return "the child process that runs it is killed";
   return `${getSituation(fault).when}${kind ? " with several jobs" : ""}`;
+}
+
+/** A job whose effects happened once did not run twice, so the title then names the data that differs. */
+function formatTitle(fault: StagedFault, step: FailedStep): string {
+  const cause = describeCause(fault, step);
+  if (step.outcome !== "repeated" || !affectsOnlyData(step)) return formatJobTitle(step.outcome as Harm, cause);
+  return `A job repeats its write to ${nameDifferingData(step)[0]} if ${cause}`;
 }
 
 /** A follow-up job has its own options. It can use up its attempts during the refusals, although its origin would outlast them. */
@@ -127,7 +136,7 @@ export function explainWorkerFailure(
   ];
   return {
     ...kind,
-    message: `${formatJobTitle(outcome as Harm, describeCause(fault, step))}.`,
+    message: `${formatTitle(fault, step)}.`,
     story: {
       timeline: timeline.slice(0, Math.max(MAX_STEPS, (contrast?.step ?? 0) + 1)),
       source,

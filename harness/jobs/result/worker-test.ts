@@ -1,4 +1,5 @@
 // Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
+
 import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -20,6 +21,7 @@ import { findRetrySpanMs } from "../../service/queues/job-options.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Assumption, Limit, Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { warning } from "../../verdict/warnings.ts";
 import { formatJobTitle } from "../findings.ts";
 import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 import { canRun, getSituation } from "../situations.ts";
@@ -48,6 +50,8 @@ export interface WorkerObservations extends Pick<AppResult, "redelivery" | "cras
   library?: string | undefined;
   /** Why the workers' clock cannot run fast. */
   fixedClockReason?: string | undefined;
+  /** A loss that has been seen, and is being confirmed. */
+  suspicion?: string | undefined;
   leftOut: string[];
   /** Why the remaining faults could not be tested. */
   obstacle?: string | undefined;
@@ -412,6 +416,10 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         ...(seen.jobPair?.hasSharedWorker === false ? [ONE_JOB_AT_A_TIME] : []),
       ]),
     ],
-    warnings: [...(redelivery?.warnings ?? []), ...timed.warnings],
+    warnings: [
+      ...(seen.suspicion ? [warning("app: unconfirmed loss", `Not confirmed: ${seen.suspicion}`)] : []),
+      ...(redelivery?.warnings ?? []),
+      ...timed.warnings,
+    ],
   };
 }

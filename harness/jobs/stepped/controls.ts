@@ -1,10 +1,12 @@
 // The control runs, which decide what a crash is not to blame for. Only the first always runs. The others run when there is a difference to explain.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../service/clock.ts";
 import { JUMPS_MS } from "../../service/clock-jumps.ts";
 import { FastClock } from "./fast-clock.ts";
 import { diffFields } from "./fields.ts";
 import { listFieldNames, type RecoveryChecker } from "./judge.ts";
+import { stepWorkers } from "./other-crashes.ts";
 import { type CrashState, findDequeue, IDLE_TIMEOUT_MARGIN_MS, type JobRecording } from "./record.ts";
 import type { PlayedPeriod, Recovery } from "./recover.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
@@ -169,6 +171,26 @@ export class ControlRuns {
     if (this.hasRerunLate) return;
     this.hasRerunLate = true;
     await this.rerunAt(this.job.recording.queued.timeMs + JUMPS_MS.at(-1)!);
+  }
+
+  /** Runs the job with nothing but the delay that a fault has added to its first reply. A stored duration then differs here too. */
+  async rerunWithDelay(delayMs: number): Promise<void> {
+    const { testbed, recording } = this.job;
+    let isFirst = true;
+    const delay = async () => {
+      if (isFirst) await sleep(delayMs);
+      isFirst = false;
+      return undefined;
+    };
+    await testbed.restartAt(recording.queued.timeMs, { snapshot: recording.queued, isPaused: testbed.hasOnlyData });
+    if (testbed.hasOnlyData) {
+      for await (const { snapshot } of stepWorkers(this.job, recording.queued)) if (snapshot.effects.length > 0) break;
+      await delay();
+      testbed.deployment.traffic.gate.open();
+    } else testbed.onCall = delay;
+    const { snapshot } = await runWorkers(this.job, { idleLimitMs: this.job.idleLimitMs + delayMs });
+    testbed.onCall = undefined;
+    if (snapshot.effects.length === recording.finished.effects.length) this.judge.learnFromRerun(snapshot);
   }
 
   private async rerunAt(timeMs: number): Promise<void> {

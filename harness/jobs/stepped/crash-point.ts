@@ -12,10 +12,10 @@ import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
 import { isCompleted, readEnding } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
-import type { CrashState } from "./record.ts";
+import type { CrashState, JobRecording } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
-import type { JobEffect } from "./snapshot.ts";
+import type { JobEffect, Snapshot } from "./snapshot.ts";
 import { listCrashLeftovers, listJobHolders } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
@@ -50,7 +50,13 @@ export class CrashPointTester {
   /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
   async test(state: CrashState, onSweeperWait: (activity: string) => void): Promise<CrashStep[]> {
     const { recoverer, controls, judge } = this;
-    const options = { earlier: this.recoveries.get(state), acknowledgement: controls.acknowledgement, onSweeperWait };
+    const suspect = (isSuspected: boolean) => this.job.testbed.onSuspicion?.(state.command, isSuspected);
+    const options = {
+      earlier: this.recoveries.get(state),
+      acknowledgement: controls.acknowledgement,
+      onSweeperWait,
+      onSuspectedLoss: () => suspect(this.plan.guarantee !== "at-most-once"),
+    };
     const recover = async (more: { fastAttempt?: Recovery } = {}): Promise<Recovery> => {
       const attempt = await recoverer.recover(state, { ...options, ...more });
       const summarize = () => {
@@ -70,6 +76,7 @@ export class CrashPointTester {
     if (hasHarm && recovery.periods.some(({ isFast }) => isFast)) recovery = await recover({ fastAttempt: recovery });
     this.recoveries.set(state, recovery);
     const rows = this.buildRows(state, recovery);
+    suspect(rows.some((row) => isCrashFailure(row) && /^(lost|half-done)$/.test(row.outcome)));
     const { checkFailure } = recovery;
     if (
       checkFailure &&
@@ -133,6 +140,7 @@ export class CrashPointTester {
       return {
         ...judged,
         timeline: this.tell(state, newEffects, recovery),
+        ...(keepsTemporaryKey(this.job.recording, state.snapshot) && { keepsLock: true }),
         lacksStalledCheck: recovery.lacksStalledCheck,
         wasAcknowledged: isCompleted(this.job.recording, state.snapshot),
         ending: readEnding(this.job.recording, recovery.snapshots),
@@ -240,6 +248,15 @@ export const toStory = (entries: readonly TimelineEntry[]): TimelineEntry[] => [
     atMs: entry.atMs - entries[0]!.atMs,
   })),
 ];
+
+/** Whether a snapshot has a key of the program's own that the recorded job sets and deletes again, as it does a lock. */
+const keepsTemporaryKey = ({ states, finished, queued, library }: JobRecording, { keys }: Snapshot): boolean =>
+  [...keys].some(
+    ([id, { key }]) =>
+      !library?.owns(String(key)) &&
+      ![queued, finished].some((one) => one.keys.has(id)) &&
+      states.some(({ snapshot }) => snapshot.keys.has(id)),
+  );
 
 /** One assumption for each table or key pattern that the job's error path wrote. */
 function listExtraWrites(additional: readonly Difference[]): Assumption[] {

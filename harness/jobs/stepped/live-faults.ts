@@ -73,7 +73,7 @@ async function judgeOutcome(
   tester: CrashPointTester,
   label: string,
   show: ShowActivity,
-  hasFailedAttempt = false,
+  { hasFailedAttempt = false, delayMs = 0 },
 ): Promise<CrashStep[] | Obstacle> {
   const { testbed } = job;
   const snapshot = await testbed.takeSnapshot();
@@ -89,7 +89,10 @@ async function judgeOutcome(
     (outcome === "safe" && hasEnded(job, snapshot)) || (outcome === "repeated" && differences.length === 0);
   // The recovery has the control run for a `--check` command that fails.
   if (steps.every(isCertain) && !(await testbed.runCheck())) return steps;
-  return isReused ? NEEDS_NEW_WORKERS : await tester.test(state, show);
+  if (isReused) return NEEDS_NEW_WORKERS;
+  const hasOtherData = steps.some(({ differences }) => differences?.length);
+  if (hasOtherData && delayMs > 0 && hasEnded(job, snapshot)) await tester.controls.rerunWithDelay(delayMs);
+  return await tester.test(state, show);
 }
 
 /** Sends SIGTERM while the job awaits the reply to its first call or, if it makes none, after its first write. */
@@ -111,11 +114,12 @@ async function stageTermination(
   } = job;
   const { traffic, processes, signal } = testbed.deployment;
   let [isSignalled, hasExited] = [false, false];
+  const delayMs = REPLY_DELAY_MS * measureSlowdown();
   async function terminate(): Promise<undefined> {
     testbed.onCall = undefined;
     const entry = traffic.addTimelineEntry("worker", "fault", "gets SIGTERM");
     const exit = Promise.all(processes.members.map(({ runner }) => runner!.shutDown())).then(() => (hasExited = true));
-    await Promise.race([exit, sleep(REPLY_DELAY_MS * measureSlowdown())]);
+    await Promise.race([exit, sleep(delayMs)]);
     if (hasExited) entry.text += ", and exits without finishing the job";
     isSignalled = true;
   }
@@ -142,7 +146,7 @@ async function stageTermination(
     usesKnownQueue(job.recording) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
   await runWorkers(job, { isDone: () => hasExited, mustWait: (now) => mayFinish(now) && performance.now() < endMs });
   testbed.isAtRest = false;
-  return await judgeOutcome(staging, new CrashPointTester(job, judge, () => []), "SIGTERM", show);
+  return await judgeOutcome(staging, new CrashPointTester(job, judge, () => []), "SIGTERM", show, { delayMs });
 }
 
 /**
@@ -328,7 +332,9 @@ async function failCall(
   const tester = new CrashPointTester(job, judge.forFailedCall(await provider.start?.snapshot), () =>
     fault === "lost reply" ? [hit] : [],
   );
-  const steps = await judgeOutcome(staging, tester, hit.identity, show, lasts && provider.hasAttemptEnded);
+  const steps = await judgeOutcome(staging, tester, hit.identity, show, {
+    hasFailedAttempt: lasts && provider.hasAttemptEnded,
+  });
   if ("obstacle" in steps) return steps;
   const refusal = fault === "lost reply" ? provider.wasInUse && 409 : isMailCall(hit.identity) ? 451 : STATUSES[fault];
   return steps.map((step) => {

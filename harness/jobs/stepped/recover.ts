@@ -10,7 +10,7 @@ import {
   SWEEPER_WAIT_MS,
 } from "../../service/clock-jumps.ts";
 import type { CheckFailure } from "../../service/host/user-checks.ts";
-import { type AppPlan, CRASH_IDS } from "../../service/plan.ts";
+import { type AppPlan, CRASH_IDS, explainEqualJobs } from "../../service/plan.ts";
 import { lacksStalledCheck } from "../../service/queues/bull-keys.ts";
 import { listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { FAST_WAIT_MS, FastClock, FULL_FAST_WAIT_MS } from "./fast-clock.ts";
@@ -60,6 +60,8 @@ interface RecoveryOptions {
   acknowledgement?: CrashState | undefined;
   /** Called before a wait for a periodic task that may requeue the job. */
   onSweeperWait(activity: string): void;
+  /** Called if the job is still missing after all clock jumps, before the long wait that decides whether it is lost. */
+  onSuspectedLoss(): void;
 }
 
 /** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
@@ -264,8 +266,10 @@ export class CrashRecovery {
       !hasWaited &&
       this.isPending(state, recovery) &&
       !this.hasLeftQueue(state, recovery, options)
-    )
+    ) {
+      if (!wasComplete && recovery.backAfterMs === undefined) options.onSuspectedLoss();
       await waitForSweeper();
+    }
     if (!recovery.isUnconfirmed && !recovery.periods.some(({ isFast }) => isFast))
       recovery.checkFailure = await testbed.runCheck(state.effectsAfter);
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
@@ -360,8 +364,8 @@ export class CrashRecovery {
     const { testbed, recording } = this;
     const before = await testbed.takeSnapshot();
     const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
-    // Skip this check if the producer takes no `{id}`. It would enqueue the same job again, which the program may rightly ignore as a duplicate.
-    if (leftovers.length === 0 || this.plan.work.from === "command" || testbed.hasOnlyData) return false;
+    // Without `{id}`, the new job would be the same one again, which the program may rightly skip as done or dead-lettered.
+    if (leftovers.length === 0 || explainEqualJobs(this.plan) || testbed.hasOnlyData) return false;
     if (await this.doesNewJob()) return false;
     // A control run: the new job may have no effect even without a crash, because it repeats the first job's data.
     await testbed.restartAt(before.timeMs, { snapshot: recording.finished });

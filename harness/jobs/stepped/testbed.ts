@@ -79,6 +79,8 @@ export class CrashTestbed {
   isPostponed: (job: KnownJob) => boolean = () => false;
   /** Decides what a stub does with an outside call. */
   onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  /** Told whether the job seems to be lost after a step, before that is confirmed. */
+  onSuspicion: ((after: string, isSuspected: boolean) => void) | undefined;
   /** The calls since the last provider fault began that the job does not make without a fault. */
   readonly unusualCalls = new Set<string>();
   private readonly database: Database | undefined;

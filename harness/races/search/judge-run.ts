@@ -6,6 +6,7 @@ import type { TestRunSettings } from "../../service/scenario/testbed.ts";
 import {
   deliversJobTwice,
   overlapsJobs,
+  PAUSE,
   PRODUCER,
   type ScenarioTrial,
   type Schedule,
@@ -13,6 +14,7 @@ import {
 } from "../../service/scenario/trial.ts";
 import { dropPeriodicExternalCalls } from "../judge/idle.ts";
 import { isViolation, judge, type RunVerdict, type SequentialRunResults } from "../judge/judge.ts";
+import { findVolatileFields } from "../judge/noise.ts";
 import {
   countSuccesses,
   isConflictResponse,
@@ -227,7 +229,43 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     ];
     ruling = judge(outcome, baselines, rules);
   }
+  if (mayBeCausedByPause(profiler, schedule, ruling)) {
+    rules.noise = [...rules.noise, ...(await findFieldsChangedByPause(profiler, schedule, run))];
+    ruling = judge(outcome, baselines, rules);
+  }
   return { schedule, run, ruling, judgeAgain: (other) => judge(other, baselines, rules) };
+}
+
+/** Whether a paused job differs only in the values of its rows, and has none too many or too few. */
+function mayBeCausedByPause(
+  { outline }: Profiler,
+  { faults: [pause] }: Schedule,
+  { nearest: { data } }: RunVerdict,
+): boolean {
+  if (!outline.isJob || pause?.name !== PAUSE || pause.at.process === PRODUCER || data.length === 0) return false;
+  return (
+    data.every(({ source }) => source !== "calls") && 2 * data.filter(({ isExtra }) => isExtra).length === data.length
+  );
+}
+
+const fieldsByPause = new WeakMap<Profiler, Map<string, string[]>>();
+
+/** A control run: the job alone, with a pause that is at least as long. */
+async function findFieldsChangedByPause(
+  profiler: Profiler,
+  { trial, faults }: Schedule,
+  { endMs }: Run,
+): Promise<string[]> {
+  const known = fieldsByPause.getOrInsert(profiler, new Map());
+  const [pause, actions] = [faults[0]!, trial.actions.slice(0, 1)];
+  const key = JSON.stringify([pause.at, pause.isInside]);
+  if (!known.has(key)) {
+    const [usual] = await profiler.findBaselines({ mode: "serial", actions }, 2);
+    const control = { trial: { ...trial, mode: "paused-alone" as const, actions }, faults: [{ ...pause, ms: endMs }] };
+    const { outcome } = await profiler.play(control);
+    known.set(key, outcome ? [...findVolatileFields([[usual!, outcome]])] : []);
+  }
+  return known.get(key)!;
 }
 
 async function listAcceptableSequentialOrders(

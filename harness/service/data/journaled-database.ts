@@ -228,6 +228,10 @@ export class JournaledDatabase {
     return () => endRowPause(client).finally(() => client.release(true));
   }
 
+  async select<Found extends pg.QueryResultRow>(query: string, values: unknown[]): Promise<Found[]> {
+    return (await this.connection.query<Found>(query, values)).rows;
+  }
+
   async execute(statement: string, values: unknown[]): Promise<void> {
     await this.connection.query(statement, values);
   }

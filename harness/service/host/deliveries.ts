@@ -264,6 +264,24 @@ export class JobDeliveryController implements JobDelivery {
     return (await this.deliverFirst(action)).answer;
   }
 
+  async deliverSlowly(action: TimedAction): Promise<Answer> {
+    const { testbed } = this;
+    const { traffic } = this.parts;
+    let answer!: Answer;
+    await testbed.withFaults(async () => {
+      const paused = testbed.nextPause();
+      ({ answer } = await this.deliverFirst(action));
+      await Promise.race([paused, testbed.waitForBackgroundWork(action.backgroundMs)]);
+      const pause = traffic.log.pauses.shift();
+      traffic.endFaults();
+      const thaw = await testbed.freezeLeases();
+      await this.sleep(pause?.fault.ms ?? 0);
+      await thaw();
+      pause?.release();
+    });
+    return answer;
+  }
+
   /** Runs the action and delivers its job to the first worker. `job` is absent if no worker took one. */
   private async deliverFirst({
     start,

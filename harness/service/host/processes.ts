@@ -15,6 +15,7 @@ import {
 } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identifyProcess } from "../../core/supervisor/process-identity.ts";
+import { findUserCodeLocation, listSourceMappedStackFrames } from "../../traffic/places/places.ts";
 import { measureSlowdown } from "../clock.ts";
 import { connectTo } from "../http.ts";
 import type { MovedClock } from "../moved-clock.ts";
@@ -75,6 +76,8 @@ const IDLE_TIME_UNTIL_READY_MS = { listening: 100, polling: 300, silent: 1_500 }
 const MAX_WAIT_FOR_IDLE_MS = 3_000;
 /** A service that prints more than this during one test run is assumed to be in an endless loop. */
 const MAX_OUTPUT_CHARACTERS = 50e6;
+
+const MAX_STACK_FRAMES = 10;
 
 export class Processes {
   readonly members: ServiceProcess[];
@@ -158,6 +161,9 @@ export class Processes {
     const peers = plan.http ? this.members.filter((other) => other !== member && other.group === member.group) : [];
     if (peers.some(({ port }) => port === member.port))
       throw new UsageError(`Two processes cannot listen on port ${member.port}. With a fixed PORT, add --workers 1.`);
+    /** The frames of the last stack trace that the process has printed. */
+    let frames: string[] = [];
+    let isInStack = false;
     member.runner = startWorkers({
       ...{ supervisor, cwd, workers: 1 },
       programOf: () => ({ ...launch, env: this.options.clock?.applyTo(launch.env) ?? launch.env }),
@@ -165,6 +171,9 @@ export class Processes {
       hasWorked: () => this.hasStarted,
       onLine: (_, line) => {
         onLine?.(name, line);
+        const isFrame = /^\s+at /.test(line);
+        if (isFrame) frames = [...(isInStack ? frames : []), line].slice(0, MAX_STACK_FRAMES);
+        isInStack = isFrame;
         this.printedCharacters += line.length + 1;
         if (this.printedCharacters < MAX_OUTPUT_CHARACTERS || signal.aborted) return;
         const problem = `${name} has printed more than ${MAX_OUTPUT_CHARACTERS / 1e6} MB within one schedule. Look for a loop, or lower its log level.`;
@@ -182,7 +191,12 @@ export class Processes {
           if (traffic.wasPaused(name) && this.workers.includes(member) && TIMEOUT_MESSAGE_PATTERN.test(error))
             this.pauseTimeout = `Holdfast paused ${name} to control which worker gets the job, and the pause made it time out (${error}). Raise that timeout for this run.`;
           else this.crashes.push(`${member.group} ${how}`);
-          traffic.addTimelineEntry(name, "life", how);
+          const entry = traffic.addTimelineEntry(name, "life", how);
+          // An older trace, such as that of a logged error, says nothing about a signal or a silent exit.
+          const stack = findLastError(lastLines) && !endedBy ? frames.join("\n") : "";
+          if (stack)
+            Object.assign(entry, { place: findUserCodeLocation(stack), stack: listSourceMappedStackFrames(stack) });
+          frames = [];
         },
       },
     });

@@ -268,6 +268,7 @@ export class RealTimeTestbed implements Testbed {
     await this.waitForBackgroundWork(backgroundMs);
     const endMs = performance.now() + (this.repairWaitMs ?? this.parts.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS);
     while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
+      if (this.deliveries.recordedJob) await this.parts.waits.skipBackoff(Date.now() + endMs - performance.now());
       await this.sleep(RECOVERY_POLL_MS);
       await this.waitForBackgroundWork(0);
     }

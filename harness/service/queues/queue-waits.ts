@@ -3,7 +3,7 @@ import type { Databases } from "../data/data.ts";
 import type { QueueTimer } from "../host/preload/settings.ts";
 import type { TrafficProxy } from "../host/traffic.ts";
 import type { KnownJob, QueueData } from "./known-job.ts";
-import { isBrieflyDelayed, isRetryDue, listKnownJobs } from "./known-jobs.ts";
+import { isBrieflyDelayed, isOpen, isRetryDue, listKnownJobs, readQueueData } from "./known-jobs.ts";
 import { findLibrary } from "./queues.ts";
 
 /** A worker that is asked to poll more often would never be idle. */
@@ -69,6 +69,17 @@ export class QueueWaits {
     for (const job of delayed) await job.setDueAt(data, job.dueAtMs - skipMs);
     await this.lookForDueJobs();
     return skipMs;
+  }
+
+  /** Makes the delayed jobs that are due before `untilMs` run now, if the workers are idle and an early run cannot differ. */
+  async skipBackoff(untilMs: number): Promise<void> {
+    const now = await readQueueData(this.data, new Map());
+    const open = listKnownJobs(now).filter(isOpen);
+    const due = open.filter(({ state, dueAtMs }) => state === "delayed" && dueAtMs < untilMs);
+    if (due.length === 0 || open.some(({ state }) => state !== "delayed") || dependsOnTime(now)) return;
+    const skipMs = Math.min(...due.map(({ dueAtMs }) => dueAtMs)) - now.timeMs;
+    for (const job of skipMs > MIN_SKIP_MS ? due : []) await job.setDueAt(this.data, job.dueAtMs - skipMs);
+    await this.lookForDueJobs();
   }
 
   /** Makes the workers notice that a delayed job has an earlier time. */

@@ -82,6 +82,8 @@ export interface JobDelivery {
   discover(start: () => Promise<Answer>): Promise<{ answer: Answer; answeredMs: number; job: DequeuedJob | undefined }>;
   /** Runs the action with the workers paused, and resolves when one of them has taken its job. */
   deliver(action: TimedAction): Promise<Answer>;
+  /** Like `deliver`, but the planned pause lasts for its `ms`, and nothing else happens meanwhile. */
+  deliverSlowly(action: TimedAction): Promise<Answer>;
   /** Delivers the job to one worker, and then to another: while the first is paused at a command, or after it has finished. */
   redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer; redelivery: RedeliveryResult | undefined }>;
   /** Races a request with its own job: pauses the request at a database command, and lets a worker run the job that it has already enqueued. */

@@ -41,6 +41,8 @@ const TRIAL_MODES = {
   "queued-together": "queued-together",
   /** The same, but a delayed follow-up job runs only after both jobs. */
   "before-follow-ups": "before-follow-ups",
+  /** A job runs alone, but with a race's pause. This shows the values that the pause itself changes, such as a stored duration. */
+  "paused-alone": "paused-alone",
   /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
   serial: "serial",
   /** The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results for runs with faults. */

@@ -17,6 +17,7 @@ import type { KnownJob } from "../../../service/queues/known-job.ts";
 import { isRunning, readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
+import { explainMissingRows } from "./missing-rows.ts";
 
 /** Thrown if the job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
@@ -36,6 +37,8 @@ export class DefectiveJob extends FailingJob {
 
 /** Celery stores no failure unless it has a result backend, so only its log shows one. */
 const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
+
+const USE_UUID = "The job needs a UUID as its id. In --data, write {uuid} instead of {id}.";
 
 const suggestStubFile = (host: string): string =>
   `save this as stubs.mjs, adapt the reply, and add --scenario stubs.mjs:\n  export default { services: { "${host}": () => Response.json({ id: "1" }) } };`;
@@ -158,6 +161,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
     const advice =
       refusal ??
+      (error?.includes("invalid input syntax for type uuid") ? USE_UUID : await explainMissingRows(deployment)) ??
       (call
         ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
         : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);

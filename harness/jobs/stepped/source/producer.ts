@@ -7,7 +7,7 @@ import { listRedisDatabases } from "../../../sandbox/servers/addresses.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { fillIds } from "../../../service/http.ts";
-import { makeUuid, STAYS_AFTER_MS } from "../../../service/load.ts";
+import { makeJobUuid, STAYS_AFTER_MS } from "../../../service/load.ts";
 import { REDELIVERED_ID } from "../../../service/plan.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../../service/queues/bullmq-queue.ts";
@@ -45,7 +45,7 @@ async function awaitSilence(deployment: Deployment, signal: AbortSignal): Promis
  */
 export async function addJob(deployment: Deployment, number = REDELIVERED_ID, isRecorded = false): Promise<void> {
   const { plan, cwd, supervisor, onLine } = deployment.options;
-  const { work, seed } = plan;
+  const { work } = plan;
   const env = await (isRecorded ? deployment.makeProducerEnvironment() : deployment.makeTestEnvironment());
   const id = String(number);
   if (work.from === "bullmq") {
@@ -63,7 +63,7 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID, is
       () => true,
       AbortSignal.any([deployment.signal, AbortSignal.timeout(ADD_TIMEOUT_MS)]),
     );
-    const data: unknown = JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }));
+    const data: unknown = JSON.parse(fillIds(work.data, { id, uuid: makeJobUuid(id) }));
     await queue
       .awaitConnection()
       .then(() => queue.add(data))

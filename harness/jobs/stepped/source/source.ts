@@ -31,6 +31,7 @@ import { JOB_PAIR_SCENARIO, type ScenarioOutline } from "../../../service/scenar
 import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
 import { captureFollowUp } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
+import { explainMissingRows } from "./missing-rows.ts";
 import { addJob } from "./producer.ts";
 import { planReadControls } from "./unused-reads.ts";
 
@@ -172,6 +173,7 @@ export class JobSource implements ActionSource {
     // Commands that workers send before they receive the job count as background traffic.
     traffic.begin([], []);
     traffic.isStarting = true;
+    traffic.describesStatements = true;
     traffic.isRecording = true;
     const startedAtMs = Date.now();
     const offeredMs = performance.now();
@@ -220,11 +222,12 @@ export class JobSource implements ActionSource {
       const hasOtherWork = traffic.log.commands.some(
         (one) => traffic.isBackgroundKind(one.kind) && !isQueueCommand(one, facts) && !isEmptyPoll(one, facts),
       );
+      const missingRows = await explainMissingRows(deployment);
       const written = await listWrittenData(deployment, facts, queued);
       this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
       const listUnusedReads = await planReadControls(deployment, { job, facts, queued });
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
-      this.outlines = [await this.describeOutline(deployment, facts, written)];
+      this.outlines = [await this.describeOutline(deployment, facts, written, missingRows)];
       const { ignore } = this.outlines[0]!;
       const pair = { name: JOB_PAIR_SCENARIO, actions: JOB_PAIR_IDS.map(nameJob), isJobPair: true };
       if (this.hasPair) this.outlines.push({ ...this.outlines[0]!, ...pair });
@@ -286,11 +289,16 @@ export class JobSource implements ActionSource {
     { data, processes, options, player }: Deployment,
     facts: DequeuedJob,
     { tables, keys }: WrittenData,
+    missingRows: string | undefined,
   ): Promise<ScenarioOutline> {
     const queueFields = listQueueFields(facts, await data.readCatalog());
     const changed = tables.filter((name) => !queueFields.includes(name));
     if (changed.length + keys.length === 0 && this.name === JOB_SCENARIO_NAME)
-      throw new UntestableJob(describeMissingEffect(options.plan) + processes.quoteOutput());
+      throw new UntestableJob(
+        missingRows
+          ? `The job did nothing. ${missingRows}`
+          : describeMissingEffect(options.plan) + processes.quoteOutput(),
+      );
     return {
       name: this.name,
       actions: [JOB_ACTION_NAME],
@@ -312,7 +320,7 @@ interface WrittenData {
 
 export const describeMissingEffect = (plan: AppPlan): string =>
   `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
-  `If it writes to PostgreSQL, add --postgres; for a file, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.`;
+  `If it writes to PostgreSQL, add --postgres; for a log line, add --effect. If it sleeps before its work, add --background-within.`;
 
 /** Names what a worker that has exited may have lacked: a port that another worker has taken, or PostgreSQL. */
 function explainExit({ processes, hasPostgres }: Deployment): string {

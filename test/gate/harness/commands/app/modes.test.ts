@@ -122,7 +122,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app m
       mode: name,
       workers: Number(mode.defaults.workers ?? 3),
       network: "private",
-      possibleFaults: mode.faults,
+      possibleFaults: mode.faults.filter((fault) => fault !== "claim-race"),
     });
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
