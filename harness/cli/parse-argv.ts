@@ -74,21 +74,28 @@ function explainFailure(command: Command, argv: readonly string[], message: stri
   return unknownOption(command, flag ?? `--${name}`);
 }
 
-/** Flags that users expect from other commands or tools, each with the flag that does that job. */
-const SYNONYMS: Readonly<Record<string, string>> = {
-  duration: "time",
-  time: "duration",
-  skew: "clock-offset",
-  html: "reporter",
-  junit: "reporter",
-  markdown: "reporter",
-};
+/** Flags that users expect from other commands or tools, each with the flags that do that job in some command. */
+const SYNONYMS = new Map<string, readonly string[]>([
+  ["duration", ["time"]],
+  ["time", ["duration"]],
+  ["skew", ["clock-offset"]],
+  ["html", ["reporter"]],
+  ["junit", ["reporter"]],
+  ["markdown", ["reporter"]],
+  ["threshold", ["assert"]],
+  ["soak", ["duration 72h", "time 1h"]],
+  ["replicas", ["topology replicated", "regions"]],
+  ["sentinel", ["topology sentinel"]],
+  ["cluster", ["topology cluster"]],
+  ["tls", ["redis rediss://HOST:PORT"]],
+  ["redis-url", ["redis"]],
+]);
 
 function unknownOption({ name, options }: Command, unknown: string): UsageError {
   const known = Object.keys(options).map(flagName);
   const written = unknown.replace(/^--?(no-)?/, "");
   const nearest =
-    known.find((flag) => flag === SYNONYMS[written]) ??
+    SYNONYMS.get(written)?.find((usage) => known.includes(usage.split(" ")[0]!)) ??
     // In `--lock-ttl` and `--redis-pause`, the last word names the option.
     known.find((flag) => written.endsWith(`-${flag}`)) ??
     nearestName(written, known);

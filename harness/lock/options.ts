@@ -27,7 +27,7 @@ import { isSweptUnderFaults } from "../results/lock-schema.ts";
 import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { assertionParser } from "./assertions/assertion.ts";
 import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
-import { MAX_CONCURRENCY, MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
+import { MAX_CONCURRENCY, MAX_WORKERS, suggestSweepForList, sweepOptionType } from "./sweep/option.ts";
 
 const load = "Load";
 const lock = "Lock";
@@ -84,7 +84,7 @@ export const lockPresets = [
 export const lockOptions = {
   workers: option({
     group: load,
-    type: integerParser({ max: MAX_WORKERS }),
+    type: suggestSweepForList("workers", integerParser({ max: MAX_WORKERS })),
     default: "4",
     summary: "Number of worker processes",
   }),
@@ -117,7 +117,7 @@ export const lockOptions = {
   }),
   keys: option({
     group: load,
-    type: keys,
+    type: suggestSweepForList("keys", keys),
     default: "per-job",
     summary:
       "Number of keys that the jobs share. The value per-job gives each job its own key. With --rate max, workers compete for the keys",
@@ -199,7 +199,7 @@ export const lockOptions = {
   }),
   ttl: option({
     group: lock,
-    type: durationParser(),
+    type: suggestSweepForList("ttl", durationParser()),
     default: "15s",
     summary: "The lock's TTL (its lease): Redis deletes the key after this time",
   }),
@@ -251,7 +251,7 @@ export const lockOptions = {
   }),
   concurrency: option({
     group: queue,
-    type: integerParser({ max: MAX_CONCURRENCY }),
+    type: suggestSweepForList("concurrency", integerParser({ max: MAX_CONCURRENCY })),
     default: "16",
     summary: "How many jobs a worker does at the same time. With --rate max --keys N, the default is 1",
   }),

@@ -23,14 +23,17 @@ export function describeLockRunSetup(result: LockResult): string {
   const { config, status, durationMs, parts } = result;
   if (isClosedLoop(result) || status === "interrupted" || parts) return describeRounds(result);
   const names = locksWithoutBaselines(result).map(lockColumnHeading);
-  const locks =
-    names.length > MAX_NAMED_LOCKS
-      ? plural(names.length, "lock")
-      : `Lock${names.length > 1 ? "s" : ""} ${joinWithAnd(names)}`;
+  const locks = nameLocks(names);
   const workers = config.workers !== undefined && plural(Number(config.workers), "worker");
   const perMinute = Math.max(0, ...result.arms.map(({ jobs }) => jobs.offered)) / loadDurationMinutes(result);
   const facts = [locks, workers, `${formatNumber(perMinute)} jobs/min`, describeTtl(result)].filter(Boolean);
   return `${facts.join(", ")} (ran for ${formatDuration(Math.ceil(durationMs / 1_000) * 1_000)})`;
+}
+
+function nameLocks(names: readonly string[]): string {
+  if (names.length > MAX_NAMED_LOCKS) return plural(names.length, "lock");
+  if (names.length > 1) return `Locks ${joinWithAnd(names)}`;
+  return names[0] === "lock" ? "Your lock" : `Lock ${joinWithAnd(names)}`;
 }
 
 export function describeRounds(result: LockResult): string {

@@ -30,7 +30,8 @@ import { sweepHeadline } from "./sweep.ts";
 export function lockRunHeadline(result: LockResult): string {
   const control = mainBaseline(result);
   const locks = locksWithoutBaselines(result);
-  const names = joinWithAnd(locks.map(({ name }) => escapeAndTruncate(name, 60)));
+  // A user's module is often named lock.ts.
+  const names = joinWithAnd(locks.map(({ name }) => (name === "lock" ? "your lock" : escapeAndTruncate(name, 60))));
   if (result.status === "interrupted") return result.parts ? describeVerdictSoFar(result) : interruptedHeadline;
   if (isDecidedByAssertions(result)) return escapeAndTruncate(result.statusReason, 1000);
   if (result.status === "failed") return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;

@@ -40,7 +40,7 @@ test("a scenario search reports both a race and a non-atomic request in the same
 test("a scenario search finds an ignored error from an external service, except with --faults none", async () => {
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toContain("After an error from pay.example, act omitted a POST pay.example/charges");
+  expect(text).toContain("After an error from pay.example, act omitted POST pay.example/charges");
   expect(text).not.toContain("without any injected fault");
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);

@@ -45,6 +45,19 @@ const SYNTAX: Readonly<Record<SweptOption, [parse: (text: string) => number, exa
   clockOffset: [(text) => parseDurationMs(text, { signed: true }), "-1min,0,1min"],
 };
 
+/** Makes an option that takes one value refer to `--sweep` when it is given a list. */
+export const suggestSweepForList = <Value>(
+  of: SweptOption,
+  type: OptionValueParser<Value>,
+): OptionValueParser<Value> => ({
+  ...type,
+  parse(text) {
+    // A comma before three digits groups thousands.
+    if (!/,(?!\d{3}$)/.test(text)) return type.parse(text);
+    throw new UnitError(`it takes one value. To compare several, use --sweep ${flagName(of)}=${text}.`);
+  },
+});
+
 export const sweepOptionType: OptionValueParser<ParsedSweepOption> = {
   argument: "ttl|rate|NAME=LIST",
   parse(written) {

@@ -223,7 +223,7 @@ function describeChanges(changes: readonly RowChange[]): string {
   }
   const alike = changes.filter((change) => !change.expected).length;
   if (source === "calls")
-    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `omitted a ${table}`;
+    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `omitted ${table}`;
   if (isRepeat) return `stored the same row twice in ${table}`;
   return `left ${formatCountWithNoun(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
