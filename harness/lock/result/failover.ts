@@ -22,21 +22,27 @@ export function measureFailovers(round: LockRound): FailoverFigures | undefined 
 }
 
 /**
- * The longest time in which some job could not get its lock: that of the slowest acquire, or from the first acquire
- * that failed until the first grant after the last one that failed. In a cluster, the other shards keep granting, so
- * the gap between any two grants would hide the outage.
+ * The longest time in which some job could not get its lock: that of the slowest acquire, or from an acquire that
+ * failed until the next grant. In a cluster, the other shards keep granting, so only a grant after the last failure
+ * ends the outage.
  */
-function measureDowntimeNs({ index }: LockRound, fromNs: number, untilNs: number): number {
+function measureDowntimeNs({ index, plan }: LockRound, fromNs: number, untilNs: number): number {
   const calls = [...index.executions.values()]
     .flatMap(({ acquires }) => acquires)
     .flatMap(({ invoke, end }) => (invoke ? { startNs: invoke.atNs, endNs: end?.atNs ?? untilNs, end } : []))
     .filter(({ startNs, endNs }) => endNs > fromNs && startNs < untilNs)
     .map((call) => ({ ...call, startNs: Math.max(fromNs, call.startNs) }))
     .sort((a, b) => a.startNs - b.startNs);
-  const slowestNs = calls.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
-  const failed = calls.filter(({ end }) => end?.outcome !== "granted" && end?.outcome !== "refused");
-  const [first, last] = [failed[0], failed.at(-1)];
-  if (!first || !last) return slowestNs;
-  const recovered = calls.find(({ startNs, end }) => startNs > last.startNs && end?.outcome === "granted");
-  return Math.max(slowestNs, (recovered ?? last).endNs - first.startNs);
+  const hasFailed = ({ end }: (typeof calls)[number]): boolean =>
+    end?.outcome !== "granted" && end?.outcome !== "refused";
+  const lastFailure = calls.findLastIndex(hasFailed);
+  let longestNs = 0;
+  let outageStartNs: number | undefined;
+  for (const [position, call] of calls.entries()) {
+    if (hasFailed(call)) outageStartNs ??= call.startNs;
+    longestNs = Math.max(longestNs, call.endNs - (outageStartNs ?? call.startNs));
+    const mayBeOtherShard = plan.topology === "cluster" && position < lastFailure;
+    if (call.end?.outcome === "granted" && !mayBeOtherShard) outageStartNs = undefined;
+  }
+  return longestNs;
 }

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { testRedis } from "../../../harness/api/library.ts";
 import { readResult } from "../../../harness/results/store.ts";
 import {
@@ -37,8 +37,9 @@ test(
     vi.stubEnv("BROKEN_WHILE", flag);
     const { cwd, folder, running, afterRounds } = startLongRun(...OWN_LOCK, "--duration", "2min", "--no-sandbox");
     await afterRounds(3);
-    expect(readFileSync(join(folder, "report.html"), "utf8")).toContain("No check has failed so far, in 1 min 30 s");
     writeFileSync(flag, "");
+    const report = join(folder, "report.html");
+    await until(() => readFileSync(report, "utf8").includes("No check has failed so far, in 1 min 30 s"));
     const { exitCode, stderr } = await running;
     expect(stderr).toMatch(/round 3 of 4 .* jobs\/min · acquire p50 .* · duplicates 0 \(no lock: \d+\)/);
     expect(stderr).toContain("Round 4 failed.");
@@ -61,7 +62,8 @@ test.each([
   ["SIGINT", "the user's Redis", 130],
   ["SIGKILL", "the defaults", undefined],
 ])("after %s, a long run on %s has the figures of the time that it ran", LONG, async (signal, on, code) => {
-  await using redis = on === "the user's Redis" ? await testRedis() : undefined;
+  const redis = on === "the user's Redis" ? await testRedis() : undefined;
+  onTestFinished(() => redis?.close());
   const options = redis ? ["--redis", redis.url] : on === "BullMQ" ? ["--queue", "bullmq"] : [];
   const { folder, running, afterRounds } = startLongRun("--duration", "72h", ...options);
   await afterRounds(3);
