@@ -21,6 +21,7 @@ test("the generated reference pages are up to date with `npm run docs`", async (
 test("the documentation has no broken links", () => {
   const pages = [
     "README.md",
+    "ARCHITECTURE.md",
     "CONTRIBUTING.md",
     "CHANGELOG.md",
     ...["docs", "examples", "harness", "reports"].flatMap((folder) =>
