@@ -23,7 +23,9 @@ test("set-nx never fails acquire.p99<5ms", async () => {
   expect(result.assertions[0].value).toBeGreaterThan(0);
 });
 
-test("a rate sweep finds the capacity of a lock that cannot exceed 200 acquires per second", { timeout: 600_000 }, async () => {
+test("a rate sweep finds the capacity of a lock that cannot exceed 200 acquires per second", {
+  timeout: 600_000,
+}, async () => {
   vi.stubEnv("GAP_MS", "5");
   const limit = ["--assert", "acquire.p90<100ms", "--workers", "1", "--concurrency", "256", "--no-control"];
   const { result } = await runLock([...OWN_LOCK, ...limit, "--sweep", "rate", "--rate", "125/s"]);
