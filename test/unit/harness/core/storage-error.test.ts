@@ -13,7 +13,7 @@ import {
 
 const refusal = (code: string) => Object.assign(new Error(`${code}: refused, write`), { code });
 
-test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
+test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "EDQUOT"])(
   "a write that fails with %s gives exit code 69, with the path and the next step",
   (code) => {
     const refused = () =>
@@ -26,6 +26,14 @@ test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
     );
   },
 );
+
+test("a write into a folder that was removed does not blame the disk", () => {
+  const refused = () =>
+    withStorageErrors("/results/history.ndjson", () => {
+      throw refusal("ENOENT");
+    });
+  expect(refused).toThrow(/a folder in its path does not exist .* choose another folder with --out/);
+});
 
 test("a write error in the temporary folder does not suggest --out", () => {
   const said = (path: string) => findSystemResourceError(Object.assign(refusal("EROFS"), { path }))?.message;
