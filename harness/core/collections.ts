@@ -1,4 +1,4 @@
-/** Groups values by name. The groups are in the order of their first values. */
+/** `Map.groupBy` for code that is preloaded into the user's program, which may run on an older Node. */
 export function groupBy<Value, Name = string>(
   values: Iterable<Value>,
   nameOf: (value: Value) => Name,

@@ -1,5 +1,4 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
-import { groupBy } from "../core/collections.ts";
 import type { TimeSpan } from "./fault-windows.ts";
 import { fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
 import {
@@ -95,7 +94,7 @@ export function reconstructKeyStates(
  * free writes the next one. A value that several keys have held is not a token.
  */
 function assignHandedOverKeys(entries: readonly KeyLifetime[], trace: readonly TraceEvent[]): void {
-  const byValue = groupBy(entries, ({ value }) => value);
+  const byValue = Map.groupBy(entries, ({ value }) => value);
   const firstSent = new Map<string, CommandEvent>();
   for (const event of trace.filter(isDirectClientCommand))
     for (const word of event.detail.args) if (byValue.has(word) && !firstSent.has(word)) firstSent.set(word, event);

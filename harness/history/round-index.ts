@@ -2,7 +2,6 @@ import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { memoizePerObject } from "../core/collections.ts";
-import { getOrCompute } from "../core/remembered.ts";
 
 /** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
 export interface RecordedCall {
@@ -137,7 +136,7 @@ function incarnationOf(incarnations: Map<string, WorkerIncarnation>, event: Hist
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
   const id = `${worker}.${incarnation}`;
-  const known = getOrCompute(incarnations, id, () => ({ worker, incarnation }));
+  const known = incarnations.getOrInsertComputed(id, () => ({ worker, incarnation }));
   return known;
 }
 
@@ -182,7 +181,7 @@ function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): st
 }
 
 function noteStep(executions: Map<string, ExecutionDraft>, id: string, event: HistoryEvent): void {
-  const execution = getOrCompute(executions, id, () => draft(id, event));
+  const execution = executions.getOrInsertComputed(id, () => draft(id, event));
   if (execution.key === undefined && event.key !== undefined) execution.key = event.key;
   if (execution.job === undefined && event.job !== undefined) execution.job = event.job;
   execution.last = event;

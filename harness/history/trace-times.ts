@@ -1,5 +1,5 @@
 import type { HistoryEvent, TraceDetail } from "../contracts/history.ts";
-import { groupBy, memoizePerObject } from "../core/collections.ts";
+import { memoizePerObject } from "../core/collections.ts";
 import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "./fault-windows.ts";
 import { type RoundIndex, readLockCapabilities } from "./round-index.ts";
 
@@ -56,7 +56,7 @@ export const measureTraceDelays = memoizePerObject((index: RoundIndex): Readonly
   const lateness = new Map<HistoryEvent, number>();
   if (hasExactTraceTimes(index)) return lateness;
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");
-  for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
+  for (const own of Map.groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
     for (const stretch of splitAtClockSteps(index, own)) {
       const shortestNs = stretch.reduce(
         (least, event) => Math.min(least, receiveOffsetNs(event)),

@@ -1,5 +1,4 @@
 import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
-import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
 import { findingTag } from "../results/causes.ts";
 import { NOT_GUARANTEED_MESSAGES } from "../results/lock-limits.ts";
@@ -143,7 +142,7 @@ function tableOf(
   isScenario: boolean,
 ): { rows: Property[]; leftOut: string[] } {
   const leftOut: { arm: string; name: string; why: string }[] = [];
-  const rows = [...groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
+  const rows = [...Map.groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
     ...lockCheckers.flatMap((checker): Property[] => {
       const row = weighRounds(arm, own, checker);
       if (typeof row === "object") return isScenario && hasNoOccasion(row, own, checker) ? [] : [row];
@@ -185,7 +184,7 @@ function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: L
 function withViolations(rows: readonly Property[], findings: readonly Finding[]): Property[] {
   const table = new Map(rows.map((row) => [`${row.arm}\n${row.name}`, row]));
   const violations = sortBySeverity(findings.filter(({ kind }) => kind === "violation"));
-  for (const [id, own] of groupBy(violations, ({ arm, property }) => `${arm}\n${property}`)) {
+  for (const [id, own] of Map.groupBy(violations, ({ arm, property }) => `${arm}\n${property}`)) {
     const { arm, property: name = "", message } = own[0]!;
     table.set(id, { arm, name, state: "violated", message, findings: own.map(findingTag) });
   }
@@ -203,12 +202,14 @@ export function markInconclusive(properties: readonly Property[], doubts: readon
 
 /** Builds one "Not guaranteed" line for each lock and kind of tolerated failure. */
 export function listNotGuaranteed(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {
-  return [...groupBy(limits, ({ arm, limit, property }) => `${arm}\n${limit ?? property}`).values()].map(([first]) => {
-    const { arm, limit, property, message } = first!;
-    return {
-      arm,
-      property: limit === "lost writes" ? undefined : property,
-      message: limit ? NOT_GUARANTEED_MESSAGES[limit] : message,
-    };
-  });
+  return [...Map.groupBy(limits, ({ arm, limit, property }) => `${arm}\n${limit ?? property}`).values()].map(
+    ([first]) => {
+      const { arm, limit, property, message } = first!;
+      return {
+        arm,
+        property: limit === "lost writes" ? undefined : property,
+        message: limit ? NOT_GUARANTEED_MESSAGES[limit] : message,
+      };
+    },
+  );
 }

@@ -1,6 +1,5 @@
 // PostgreSQL's own scanner and parser, as WebAssembly.
 import type * as PgQuery from "libpg-query";
-import { getOrCompute } from "../core/remembered.ts";
 
 export interface Token {
   text: string;
@@ -44,7 +43,7 @@ function readOnce<Part>(read: (sql: string) => Part[]): (sql: string) => readonl
   };
   return (sql) => {
     if (known.size >= MAX_CACHED_TEXTS) known.clear();
-    return sql.length > MAX_CACHED_LENGTH ? tryToRead(sql) : getOrCompute(known, sql, () => tryToRead(sql));
+    return sql.length > MAX_CACHED_LENGTH ? tryToRead(sql) : known.getOrInsertComputed(sql, () => tryToRead(sql));
   };
 }
 

@@ -1,7 +1,6 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
 import { UsageError } from "../core/errors.ts";
-import { getOrCompute } from "../core/remembered.ts";
 import { readFileStart, readTextFile } from "../core/text-file.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
@@ -24,7 +23,7 @@ class LeftOut {
   private readonly names = new Map<string, Set<string>>();
 
   add(what: string, name: string): void {
-    getOrCompute(this.names, what, () => new Set()).add(name);
+    this.names.getOrInsertComputed(what, () => new Set()).add(name);
   }
 
   describe(): string[] {

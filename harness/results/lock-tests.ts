@@ -1,6 +1,5 @@
 // The list of tests that a lock run stores in its result. `commands/lock/tests.ts` decides which of them run.
 import { z } from "zod";
-import { groupBy } from "../core/collections.ts";
 
 /** The tests that follow or accompany the rounds, and that `--skip-tests` accepts. */
 export const OPTIONAL_LOCK_TESTS = ["plain-handler", "trials", "search", "latency", "throughput"] as const;
@@ -21,7 +20,7 @@ export type LockTest = z.infer<typeof lockTestSchema>;
 /** Names the skipped tests by reason: `trials, search (--skip-tests); throughput (--redis)`. Empty if none was skipped. */
 export function formatSkippedTests(tests: readonly LockTest[] = []): string {
   const lockCount = new Set(tests.map(({ arm }) => arm)).size;
-  const byReason = groupBy(tests, ({ skipped = "" }) => skipped);
+  const byReason = Map.groupBy(tests, ({ skipped = "" }) => skipped);
   byReason.delete("");
   return [...byReason]
     .map(([reason, skipped]) => {

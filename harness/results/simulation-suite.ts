@@ -1,4 +1,3 @@
-import { groupBy } from "../core/collections.ts";
 import { sum } from "../statistics/sums.ts";
 import type { Property } from "../verdict/property.ts";
 import { warningAbout } from "../verdict/warnings.ts";
@@ -39,7 +38,7 @@ export function mergeSimulationResults(
     statusReason: [countVerdicts(members), interruption].filter(Boolean).join(" "),
     findings: [],
     properties: members.flatMap((member) => listProperties(member).map((one) => ({ ...one, arm: member.simulation }))),
-    leftOut: [...groupBy(leftOut, ({ text }) => text)].map(([text, same]) =>
+    leftOut: [...Map.groupBy(leftOut, ({ text }) => text)].map(([text, same]) =>
       same.length === members.length ? text : `in ${same.map(({ simulation }) => simulation).join(", ")}: ${text}`,
     ),
     ...(members.some(({ assumptions }) => assumptions) && {

@@ -1,4 +1,3 @@
-import { groupBy } from "../core/collections.ts";
 import { flagName } from "../core/config/option.ts";
 import { hasGrowingBacklog, mergeRoundMetrics } from "./add-figures.ts";
 import type { AssertionResult, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
@@ -8,7 +7,7 @@ export const flagOfSweep = (of: ParameterSweep["of"]): string => `--${flagName(o
 
 /** Merges sweep measurements that have the same lock and swept value, and sorts them by that value. */
 export function mergeSweepPoints(points: readonly SweepPoint[]): SweepPoint[] {
-  return [...groupBy(points, ({ name, value }) => `${name}\n${value}`).values()]
+  return [...Map.groupBy(points, ({ name, value }) => `${name}\n${value}`).values()]
     .map((same) => {
       const rounds = same.flatMap((point) => point.rounds);
       return same.length === 1 ? same[0]! : { ...same[0]!, ...mergeRoundMetrics(rounds), rounds };
@@ -18,7 +17,7 @@ export function mergeSweepPoints(points: readonly SweepPoint[]): SweepPoint[] {
 
 /** Groups sweep measurements by the name of their lock or baseline. */
 export const groupSweepPointsByLock = (points: readonly SweepPoint[]): Map<string, SweepPoint[]> =>
-  groupBy(points, ({ name }) => name);
+  Map.groupBy(points, ({ name }) => name);
 
 export function assembleSweep(of: ParameterSweep["of"], parts: readonly SweepPoint[]): ParameterSweep {
   const points = mergeSweepPoints(parts);

@@ -1,6 +1,5 @@
 // Chooses the steps at which a search holds a worker while one ordinary event happens, such as the arrival of a job.
 import type { CommandFault, OrdinaryEvent } from "../contracts/command-fault.ts";
-import { groupBy } from "../core/collections.ts";
 import { groupByOccurrence, type SeenCommand, SHORT_FAULT_MS } from "./strategy.ts";
 
 /** Commands that only set up a connection. Holding one is the same as holding the command after it. */
@@ -36,7 +35,7 @@ export function listHeldSteps(commands: readonly SeenCommand[], events: readonly
 
 function listSteps(commands: readonly SeenCommand[]): Step[] {
   const relevant = commands.filter(({ at, traits }) => !(traits?.includes("redis") && HANDSHAKE.test(at.command)));
-  return [...groupBy(relevant, ({ at }) => at.process).values()].flatMap((own) =>
+  return [...Map.groupBy(relevant, ({ at }) => at.process).values()].flatMap((own) =>
     own.flatMap((command, index): Step | [] => {
       // A producer has no gap before its first commands, and does not wait for a notification after its last one.
       if (command.isOfProducer && command.atMs === own[0]!.atMs) return [];

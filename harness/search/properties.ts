@@ -1,5 +1,4 @@
 import { inspect, stripVTControlCharacters } from "node:util";
-import { getOrCompute } from "../core/remembered.ts";
 import { redactAndTruncate } from "../core/secrets.ts";
 import { readModuleSource } from "../core/text-file.ts";
 import { callerOf } from "../traffic/places/caller.ts";
@@ -46,7 +45,7 @@ const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
 
 /** An assertion is named by its own code, without the message that describes its failure: `assert.equal(sent(), 1)`. */
 export function readAssertionSource(place: string): string {
-  return getOrCompute(assertions, place, () => {
+  return assertions.getOrInsertComputed(place, () => {
     const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
     const lines = readModuleSource(file)
       .split("\n")
@@ -114,7 +113,7 @@ export function instrumentAssert<Assert extends object>(
     get(target, name) {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== "function" || !Object.hasOwn(target, name) || !/^[a-z]/.test(String(name))) return member;
-      return getOrCompute(members, name, () => instrumentAssert(member, wantsPlace, called));
+      return members.getOrInsertComputed(name, () => instrumentAssert(member, wantsPlace, called));
     },
   });
 }

@@ -2,7 +2,6 @@ import type { z } from "zod";
 import { type CommandPlace, type FaultVariant, writeFault } from "../contracts/command-fault.ts";
 import { type CommandFaultName, type CommandTrait, SEARCH_FAULTS } from "../contracts/search-faults.ts";
 import { type RandomStream, randomStream } from "../core/random-stream.ts";
-import { getOrCompute } from "../core/remembered.ts";
 import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
 import type { faultScheduleSchema } from "../results/simulation-schema.ts";
@@ -264,7 +263,7 @@ export class FaultSearchStrategy {
       if (this.kindAt.size < MAX_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
       const isKnown = this.targets.has(branch);
       if (!isKnown && (this.targets.size >= MAX_TARGETS || this.variantsAt(command).length === 0)) continue;
-      const target = getOrCompute(this.targets, branch, () => this.newTarget(depth, command));
+      const target = this.targets.getOrInsertComputed(branch, () => this.newTarget(depth, command));
       if (depth < target.depth) Object.assign(target, { depth, places: [] });
       if (depth === target.depth && target.places.length < MAX_PLACES) target.places.push({ schedule, at });
     }

@@ -1,7 +1,6 @@
 // When the work of `--due` is due. Times are ms since the Unix epoch.
 import { CronExpressionParser } from "cron-parser";
 import { parseDurationMs } from "../core/config/units.ts";
-import { getOrCompute } from "../core/remembered.ts";
 import { findUtcOffsetMs } from "../search/midnights.ts";
 import type { Timetable } from "./plan.ts";
 
@@ -48,7 +47,7 @@ export function findNextTick(timetable: Timetable, afterMs: number): number {
   if ("periodMs" in timetable) return (Math.floor(afterMs / timetable.periodMs) + 1) * timetable.periodMs;
   const { cron, timeZone } = timetable;
   const find = () => parseCron(cron, timeZone, afterMs).next().getTime();
-  return getOrCompute(nextTicks, `${cron} ${timeZone} ${afterMs}`, find);
+  return nextTicks.getOrInsertComputed(`${cron} ${timeZone} ${afterMs}`, find);
 }
 
 export function findPreviousTick(timetable: Timetable, beforeMs: number): number {
@@ -67,7 +66,7 @@ const earlyTimes = new Map<string, number>();
 
 /** From how long before a tick an effect belongs to it. @param gapMs the time since the tick before it */
 export function findEarlyMs({ timeZone }: Timetable, tickMs: number, gapMs: number): number {
-  return getOrCompute(earlyTimes, `${timeZone} ${tickMs} ${gapMs}`, () => {
+  return earlyTimes.getOrInsertComputed(`${timeZone} ${tickMs} ${gapMs}`, () => {
     // Schedulers disagree on when 02:30 is in a night that has it twice or never. Any one time will do.
     const isAmbiguous =
       gapMs > 2 * HOUR_MS && findUtcOffsetMs(timeZone, tickMs - HOUR_MS) !== findUtcOffsetMs(timeZone, tickMs);
@@ -99,7 +98,8 @@ export function formatTime({ timeZone }: Timetable, atMs: number): string {
   const date = { year: "numeric", month: "2-digit", day: "2-digit" } as const;
   const time = { hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" } as const;
   const make = () => new Intl.DateTimeFormat("en", { timeZone, timeZoneName: "short", ...date, ...time });
-  return getOrCompute(formats, timeZone, make)
+  return formats
+    .getOrInsertComputed(timeZone, make)
     .format(atMs)
     .replace(/^(\d+)\/(\d+)\/(\d+),/, "$3-$1-$2");
 }

@@ -1,4 +1,3 @@
-import { groupBy } from "../core/collections.ts";
 import type { RecordedTimelineEntry } from "./timeline.ts";
 
 /**
@@ -9,7 +8,7 @@ export function skipHelperStackFrames(entries: readonly RecordedTimelineEntry[])
   const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);
   const varies = (values: readonly (string | undefined)[]) => new Set(values).size > 1;
   const helpers = new Set<string | undefined>();
-  for (const [place, own] of groupBy(commands, (entry) => entry.place)) {
+  for (const [place, own] of Map.groupBy(commands, (entry) => entry.place)) {
     const names = own.map(({ text }) => text.split(" ", 1)[0]);
     if (varies(names) && varies(own.map(({ caller }) => caller))) helpers.add(place);
   }

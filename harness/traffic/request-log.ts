@@ -1,5 +1,4 @@
 import { type CommandFault, effectOf } from "../contracts/command-fault.ts";
-import { groupBy } from "../core/collections.ts";
 import { findKeys } from "../redis/commands.ts";
 import type { Link, ProxiedRequest } from "./link.ts";
 import type { Breakpoint } from "./places/origins.ts";
@@ -49,7 +48,7 @@ export class RequestLog {
 
   listFaults(): InjectedRequestFault[] {
     // List a repeated fault once, at its first injection, with its final repeat count.
-    const byPlace = groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
+    const byPlace = Map.groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
     const firsts = [...byPlace.values()].map((same) => ({
       ...same[0]![0],
       ...same[0]![1],

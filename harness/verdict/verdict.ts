@@ -1,4 +1,3 @@
-import { groupBy } from "../core/collections.ts";
 import { deduplicateViolationIncidents, type ViolationIncident } from "./incident.ts";
 import type { Property } from "./property.ts";
 
@@ -20,7 +19,7 @@ export function verdictOf(properties: readonly Row[]): Verdict {
  * tested it, and the counts are summed.
  */
 export function mergePropertyResults(properties: readonly Property[]): Property[] {
-  const attempts = groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
+  const attempts = Map.groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
   return [...attempts.values()].map((same) => same.reduce(mergeTwo));
 }
 

@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import { type CompareResult, newDefectSchema } from "../../harness/results/compare-schema.ts";
@@ -73,7 +72,7 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
       const isExcused = !wasTried && matchesKnownFinding(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
     });
-  const rows = groupBy([...ofBase, ...ofHead], ({ group, what }) => `${group}\n${what}`);
+  const rows = Map.groupBy([...ofBase, ...ofHead], ({ group, what }) => `${group}\n${what}`);
   return [...rows.values()].map((same) => same[0]!);
 }
 

@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
@@ -139,7 +138,7 @@ function kneeSeries({ arm }: SaturationPoint, points: readonly SweepPoint[]): Me
   const measured = points.flatMap(({ value, rounds }) =>
     rounds.map(({ round, backlog }) => ({ round, value, backlog })),
   );
-  const byRound = [...groupBy(measured, ({ round }) => round)];
+  const byRound = [...Map.groupBy(measured, ({ round }) => round)];
   return [
     {
       group: arm,

@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type {
@@ -149,7 +148,7 @@ export function listMetrics(metrics: readonly ComparedMetric[]): string {
   // Remove the sweep step from each metric's name, so that a metric measured at several steps is listed once.
   const labels = labelsOf(metrics.map((one) => ({ ...one, name: one.name.replace(` at ${one.step}`, "") })));
   const percentile = /\bP[\d.]+/i;
-  const calls = [...groupBy(labels, (label) => label.replace(percentile, "")).values()];
+  const calls = [...Map.groupBy(labels, (label) => label.replace(percentile, "")).values()];
   return joinWithAnd(
     calls.map(([first = "", ...others]) =>
       first.replace(percentile, [first, ...others].map((label) => percentile.exec(label)?.[0].toLowerCase()).join("/")),

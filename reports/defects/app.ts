@@ -1,6 +1,5 @@
 // The defects of `harness app` on real processes.
 
-import { groupBy } from "../../harness/core/collections.ts";
 import { titleJobHarm } from "../../harness/jobs/findings.ts";
 import type { AppResult, FaultTrialOutcome } from "../../harness/results/app-schema.ts";
 import { findingTag } from "../../harness/results/causes.ts";
@@ -22,7 +21,7 @@ export function listAppDefects(result: AppResult): Defect[] {
   const ofSteps = result.findings.filter(({ story }) => story);
   const findings = result.findings.filter(({ story }) => !story);
   const violated = properties.filter((property) => property.state === "violated");
-  const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
+  const ofTrials = [...Map.groupBy(findings, findingTag).values()].map((same, index): Defect => {
     const [defect] = describeFindings(same.slice(0, 1)) as [Defect];
     const faults = trials.flatMap((row) =>
       same

@@ -1,7 +1,6 @@
 // The defects of `harness converge`.
 
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
-import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import { groupFailuresByCause } from "../../harness/results/converge-causes.ts";
 import type { ConvergeCrdt, ConvergeFailure, ConvergeResult } from "../../harness/results/converge-schema.ts";
@@ -28,7 +27,7 @@ export function listConvergeDefects(result: ConvergeResult): Defect[] {
     if (crdt.mutant) return [];
     const identify = (failure: ConvergeFailure) => identifyFailure(result, crdt.name, failure);
     // An accepted counterexample must not stand for a new one.
-    const byAcceptance = groupBy(sortFailures(crdt), (failure) =>
+    const byAcceptance = Map.groupBy(sortFailures(crdt), (failure) =>
       identify(failure).every((found) => matchesKnownFinding(result.known ?? [], found)),
     );
     const groups = [...byAcceptance.values()].flatMap(groupFailuresByCause);

@@ -1,5 +1,4 @@
 import { quote } from "shell-quote";
-import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
 import { matchesKnownFinding } from "../../harness/results/known.ts";
@@ -67,7 +66,7 @@ function describeDefects(result: Result, found: readonly IdentifiedFinding[]): D
 function describeUnexplained(found: readonly IdentifiedFinding[], defects: readonly Defect[]): Defect[] {
   const explained = defects.flatMap(({ findings }) => findings);
   const rest = found.filter((one) => !matchesKnownFinding(explained, one));
-  return [...groupBy(rest, ({ subject, property, cause = property }) => `${subject}\n${cause}`).values()].map(
+  return [...Map.groupBy(rest, ({ subject, property, cause = property }) => `${subject}\n${cause}`).values()].map(
     (findings) => {
       const { subject, property, message } = findings[0]!;
       return {

@@ -1,5 +1,4 @@
 // The defects of a stepped job.
-import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import { appFindingKey } from "../../harness/results/tested.ts";
 import type { Defect } from "./defect.ts";
@@ -27,7 +26,7 @@ export function listWorkerDefects(
   });
   const identify = ({ check, story, message }: Finding) => `${check} ${story?.fix ?? (story?.notes.join() || message)}`;
   const others = findings.filter((finding) => !findOwner(finding));
-  const ofSteps = [...groupBy(others, identify).values()].map((same): Defect => {
+  const ofSteps = [...Map.groupBy(others, identify).values()].map((same): Defect => {
     const { message, story, replay } = same[0]!;
     const { timeline = [], source, notes = [], contrast, fix } = story ?? {};
     const consequences = same.slice(1).map(describeConsequence);

@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportSection, ReportTable } from "../document.ts";
 import { formatDuration, formatMs, formatNumber, joinWithAnd, plural } from "../format.ts";
@@ -105,7 +104,7 @@ function nameBottlenecks({ arms, plan }: LockResult): string[] {
     const bottleneck = findBottleneck(arm, plan.hotKeys?.holdMs);
     return bottleneck ? [{ ...bottleneck, name: lockColumnHeading(arm) }] : [];
   });
-  return [...groupBy(limited, ({ what }) => what)].map(([what, own]) => {
+  return [...Map.groupBy(limited, ({ what }) => what)].map(([what, own]) => {
     const names = own.length > 3 ? plural(own.length, "lock") : joinWithAnd(own.map(({ name }) => name));
     const example = own.length > 1 ? `with ${own[0]!.name}, ` : "";
     return `The ${what} was the bottleneck for ${names}: ${example}${own[0]!.why}.`;

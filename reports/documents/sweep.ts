@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import {
   isSweptUnderFaults,
@@ -176,7 +175,7 @@ function nameLimitedPoints({ plan }: LockResult, sweep: ParameterSweep): string[
       const bottleneck = findBottleneck(point, plan.hotKeys?.holdMs);
       return bottleneck ? [{ ...bottleneck, at: formatSweptValue(sweep.of, point.value) }] : [];
     });
-    return [...groupBy(limited, ({ what }) => what)].map(
+    return [...Map.groupBy(limited, ({ what }) => what)].map(
       ([what, own]) =>
         `The ${what} was the bottleneck for ${lockColumnHeading(points[0]!)} with ${joinWithAnd(own.map(({ at }) => at))}. With ${own[0]!.at}, ${own[0]!.why}.`,
     );

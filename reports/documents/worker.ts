@@ -1,6 +1,5 @@
 // The report of a queue worker: what one job did, and a row for each situation.
 
-import { groupBy } from "../../harness/core/collections.ts";
 import { getSituation } from "../../harness/jobs/situations.ts";
 import {
   type AppResult,
@@ -16,7 +15,7 @@ const MAX_NAMES = 4;
 const MAX_CONDITIONS_LENGTH = 100;
 
 function listNames(all: readonly string[]): string {
-  const names = [...groupBy(all, (name) => name)].map(
+  const names = [...Map.groupBy(all, (name) => name)].map(
     ([name, { length }]) => `${escapeAndTruncate(name, 100)}${length > 1 ? ` (${length} times)` : ""}`,
   );
   return joinWithAnd(

@@ -1,5 +1,4 @@
 // The conditions of a lock run in one line: the faults that happened, with their sizes.
-import { groupBy } from "../../harness/core/collections.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { locksWithoutBaselines } from "./lock.ts";
@@ -15,7 +14,7 @@ export function describeInjectedFaults(result: LockResult): string {
     .map((fault) =>
       failovers > 0 && fault.name === ofFailovers ? describeFailovers(fault, failovers) : describeFault(fault),
     );
-  const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
+  const kinds = Map.groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
   const named = [...kinds.values()].map((same) => {
     const { kind, unit, write = writeMs } = same[0]!;
     const sizes = [...new Set(same.flatMap(({ sizeMs }) => sizeMs ?? []))].sort((a, b) => a - b);

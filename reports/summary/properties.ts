@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { isOnlyStepped } from "../../harness/results/app-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeFindingKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
@@ -93,7 +92,7 @@ export function propertyTableOf(
     defects.filter(({ findings }) =>
       findings.some(({ property, subject }) => property === name && subject === (arm ?? subject)),
     );
-  const arms = groupBy(properties, ({ arm = "" }) => arm);
+  const arms = Map.groupBy(properties, ({ arm = "" }) => arm);
   const lineOf = ({ arm, message }: Limit) =>
     escapeAndTruncate(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
   const rowOf = (property: Property): PropertyRow => ({
@@ -142,7 +141,7 @@ const KNOWN_WORDS = {
 } as const;
 
 function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): KnownFindingLine[] {
-  const alike = groupBy(known, ({ outcome, subject, property, kind, cause, causes, reason, faults }) =>
+  const alike = Map.groupBy(known, ({ outcome, subject, property, kind, cause, causes, reason, faults }) =>
     JSON.stringify([outcome, subject, property, kind, cause, causes, reason, Boolean(faults?.length)]),
   );
   return [...alike.values()].map((same) => {

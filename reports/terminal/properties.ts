@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { includesIgnoringCase, type TerminalStyles } from "../document.ts";
 import {
   PROPERTY_STATE_SYMBOLS,
@@ -26,7 +25,7 @@ export function renderPropertyResults(
   const renderGroup = ({ arm, rows, tested }: PropertyGroup) => {
     const held = rows.filter(({ state }) => state === "held");
     // Untested properties usually share one reason, so group them.
-    const others = groupBy(
+    const others = Map.groupBy(
       rows.filter(({ state }) => state !== "held"),
       ({ state, detail, evidence }) => [state, detail, ...evidence].join("\n"),
     );
@@ -76,7 +75,7 @@ export const unbreakable = (text: string): string => (text.length > 30 ? text : 
 
 /** Merges the locks or data types that passed the same properties into one group, so that many fit on a screen. */
 function joinAlike(groups: readonly PropertyGroup[]): PropertyGroup[] {
-  const alike = groupBy(groups, ({ arm, rows }) =>
+  const alike = Map.groupBy(groups, ({ arm, rows }) =>
     rows.every(({ state }) => state === "held") ? rows.map(({ name }) => name).join("\n") : `\n${arm}`,
   );
   return [...alike.values()].map((same) => {

@@ -1,7 +1,6 @@
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { type Document, isSeq, parseDocument } from "yaml";
 import { z } from "zod";
-import { groupBy } from "../../core/collections.ts";
 import { describeSchemaIssues, messageOf, UsageError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { readTextFile, refuseLargeFile } from "../../core/text-file.ts";
@@ -142,7 +141,7 @@ export function addToKnownFindingsFile(
   const old = document.get("findings", true);
   const list = isSeq(old) ? old : document.createNode([]);
   if (list.items.length === 0) list.flow = false;
-  const alike = groupBy(redactSecretsIn(findings), ({ subject, property, kind, cause, causes, stage }) =>
+  const alike = Map.groupBy(redactSecretsIn(findings), ({ subject, property, kind, cause, causes, stage }) =>
     JSON.stringify([subject, property, kind, cause, causes, stage]),
   );
   for (const same of alike.values()) {

@@ -1,5 +1,4 @@
 // The browser globals that sync code uses. There is no DOM: a definition can bring one through `globals`.
-import { getOrCompute } from "../../core/remembered.ts";
 import { BrowserEventTarget, EventWithFields } from "./events.ts";
 import { type HttpClient, PAGE_URL, resolveUrl, sendBeacon, USER_AGENT } from "./fetch.ts";
 import { FileReader } from "./file-reader.ts";
@@ -41,7 +40,8 @@ function createDocument(page: Page): object {
 
 /** Each page's original `Storage` class. It is kept here because an application may overwrite the `Storage` global. */
 const storageClasses = new WeakMap<Page, new () => object>();
-const findStorageClass = (page: Page): (new () => object) => getOrCompute(storageClasses, page, createStorageClass);
+const findStorageClass = (page: Page): (new () => object) =>
+  storageClasses.getOrInsertComputed(page, createStorageClass);
 
 /**
  * Simulates `requestIdleCallback`. Each `timeRemaining()` call uses up 1 ms, because virtual time stands still while code runs, and a

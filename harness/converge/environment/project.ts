@@ -4,7 +4,6 @@ import { dirname, relative } from "node:path";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { type Rewrite, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
@@ -90,7 +89,7 @@ export class Project {
    * @param mocks undefined until the device has evaluated its `mocks` option
    */
   resolve(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks | undefined): ImportTarget {
-    return getOrCompute(this.targets, `${role} ${way} ${!mocks} ${from} ${name}`, () =>
+    return this.targets.getOrInsertComputed(`${role} ${way} ${!mocks} ${from} ${name}`, () =>
       outsideReplicas(() => withRealFileSystem(() => this.findTarget(name, from, way, role, mocks ?? {}))),
     );
   }

@@ -1,7 +1,6 @@
 // Makes a native SQLite database read its device's clock and random numbers. SQLite lets an application override built-in functions, including
 // the ones behind `DEFAULT CURRENT_TIMESTAMP`. sql.js needs none of this, because its WebAssembly calls `Date.now`.
 import { randomBytes } from "node:crypto";
-import { getOrCompute } from "../../core/remembered.ts";
 
 /** The part of the database API that better-sqlite3 and `node:sqlite` have in common. */
 export interface NativeDatabase {
@@ -41,7 +40,7 @@ function openBuiltIns(Database: NativeDatabaseClass): CallBuiltIn {
   const statements = new Map<string, Statement>();
   return (name, args) => {
     const sql = `SELECT ${name}(${args.map(() => "?")}) AS value`;
-    const statement = getOrCompute(statements, sql, () => database.prepare(sql));
+    const statement = statements.getOrInsertComputed(sql, () => database.prepare(sql));
     (statement.safeIntegers ?? statement.setReadBigInts)?.call(statement, true);
     return statement.get(...args).value;
   };
@@ -61,7 +60,7 @@ function withDeviceTime(name: string, args: unknown[]): unknown[] {
 }
 
 export function useDeviceClock(database: NativeDatabase, Database: NativeDatabaseClass): NativeDatabase {
-  const callBuiltIn = getOrCompute(builtInsByLibrary, Database, () => openBuiltIns(Database));
+  const callBuiltIn = builtInsByLibrary.getOrInsertComputed(Database, () => openBuiltIns(Database));
   const names = Object.keys(TIME_ARGUMENTS).map((name) => [name, name] as const);
   // Register the overrides as deterministic, because SQLite allows only such functions in an index. It still calls them on each
   // execution of a statement.

@@ -1,6 +1,5 @@
 // SQLite for devices. They share one copy of each library, but never a database.
 
-import { getOrCompute } from "../../core/remembered.ts";
 import { outsideReplicas, runningReplica } from "../replicas/time.ts";
 import type { Disk } from "./disk.ts";
 import { type NativeDatabaseClass, useDeviceClock } from "./sqlite-clock.ts";
@@ -13,7 +12,7 @@ export function wrapNativeSqlite(Database: NativeDatabaseClass, { sqliteDatabase
   const create = (source: unknown, options: object): object => useDeviceClock(new Database(source, options), Database);
   const open = ([path, options = {}]: unknown[]): object => {
     if (typeof path !== "string" || path === ":memory:") return create(path, Object(options));
-    return getOrCompute(sqliteDatabases, path, () => Object.assign(create(":memory:", {}), { close() {} }));
+    return sqliteDatabases.getOrInsertComputed(path, () => Object.assign(create(":memory:", {}), { close() {} }));
   };
   return new Proxy(Database, {
     construct: (_, args, { prototype }) => Object.setPrototypeOf(open(args), prototype),

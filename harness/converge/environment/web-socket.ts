@@ -2,7 +2,6 @@
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
-import { getOrCompute } from "../../core/remembered.ts";
 import { ABNORMAL_CLOSE, type Connection, type Frame } from "../replicas/sandbox.ts";
 import { EventWithFields } from "./events.ts";
 import { type HttpClient, resolveUrl, withCookies } from "./fetch.ts";
@@ -22,7 +21,7 @@ const handlersOfObjects = new WeakMap<object, Handler>();
 const toHandler = (listener: Listener): Handler =>
   typeof listener === "function"
     ? listener
-    : getOrCompute(handlersOfObjects, listener, () => (event: Event) => listener.handleEvent(event));
+    : handlersOfObjects.getOrInsertComputed(listener, () => (event: Event) => listener.handleEvent(event));
 
 /** The client's or the server's end of a connection. */
 export class SocketEnd extends EventEmitter {

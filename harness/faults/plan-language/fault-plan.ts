@@ -15,7 +15,6 @@ import { flagName } from "../../core/config/option.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import {
   DEFAULT_SIZES,
   extraPauseMs,
@@ -525,7 +524,7 @@ class TargetSchedule {
       return;
     }
     for (const key of [`${fault.name} ${target}`, `${fault.group} ${target}`]) {
-      getOrCompute(this.windows, key, () => []).push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
+      this.windows.getOrInsertComputed(key, () => []).push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
     }
   }
 }

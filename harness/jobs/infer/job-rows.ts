@@ -1,6 +1,5 @@
 // Matches SQL statements to jobs. A row contains many numbers, so the job id column is found by comparing rows with the ids in the jobs' side effects.
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import { type SentStatement, tablesOf } from "../record/statements.ts";
 
@@ -25,7 +24,7 @@ export const listTextAndItsWords = (text: string): string[] => [...new Set([text
 
 /** Finds the table rows that hold each job. `effects` maps each job's id, as it appears in SQL, to the job's side effect. */
 export function findJobRows(statements: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): JobRows {
-  const kinds = [...groupBy(statements, kindOf).values()];
+  const kinds = [...Map.groupBy(statements, kindOf).values()];
   const sent = new Map(kinds.flatMap(listParameterWords));
   const sends = (statement: SentStatement, word: string) => sent.get(statement)?.has(word) === true;
   const fetches = kinds
@@ -83,7 +82,7 @@ function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<st
     }),
   );
   // Choose the column whose values match the most job ids. On a tie, prefer the later column, because a serial primary key usually comes first and may match by chance.
-  const [best] = [...groupBy(hits, ({ place }) => place)]
+  const [best] = [...Map.groupBy(hits, ({ place }) => place)]
     .map(([place, all]) => ({ place, jobs: new Set(all.map(({ word }) => word)).size }))
     .sort((a, b) => b.jobs - a.jobs || Number.parseInt(b.place, 10) - Number.parseInt(a.place, 10));
   if (!best || 2 * best.jobs < effects.size) return [];

@@ -1,5 +1,4 @@
 // Lists the writes that jobs usually send. If a job cannot be stepped, a timed trial kills a worker after each of them.
-import { groupBy } from "../../core/collections.ts";
 import { kindOf, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 
@@ -31,12 +30,12 @@ const listSenders = (writes: readonly Request[]): number[] => [...new Set(writes
 /** The writes that were sent for at least half of the baseline's jobs, in order of their first use. */
 export function findJobWrites(writes: readonly Request[], jobs: number): JobWrite[] {
   const isUsual = ({ length }: readonly unknown[]) => jobs > 0 && length > 1 && 2 * length >= jobs;
-  return [...groupBy(writes, kindOf)].flatMap(([kind, same]) => {
+  return [...Map.groupBy(writes, kindOf)].flatMap(([kind, same]) => {
     if (!isUsual(same)) return [];
-    const uses = [...groupBy(same.flatMap(listArgumentWords), String)];
+    const uses = [...Map.groupBy(same.flatMap(listArgumentWords), String)];
     const states = uses.flatMap(([word, all]) => (isUsual(all) && all.length < same.length ? word : []));
     const stageOf = (write: Request) => states.filter((word) => listArgumentWords(write).includes(word)).join();
-    const stages = [...groupBy(same, stageOf)].filter(([, all]) => isUsual(all));
+    const stages = [...Map.groupBy(same, stageOf)].filter(([, all]) => isUsual(all));
     if (stages.length <= 1) return { kind, workers: listSenders(same), stage: [], name: kind };
     return stages.map(([text, all], index) => ({
       kind,

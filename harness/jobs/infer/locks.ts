@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { UNSURE_MS } from "../../history/keys.ts";
 import { keyPattern } from "../../redis/commands.ts";
@@ -135,7 +134,7 @@ const emptyLockCounters = (name: string): LockUsageCounters => ({
 });
 
 export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, CommandEvent[]> =>
-  groupBy(
+  Map.groupBy(
     events.filter((event) => event.op === "trace"),
     ({ job }) => job,
   );

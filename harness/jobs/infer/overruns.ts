@@ -1,6 +1,5 @@
 // Finds locks that expired while their holders were still working. Keys that are meant to expire, such as a cron job's "already ran" marker,
 // are excluded, because nobody tries to release them.
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { hasRole } from "../../service/queues/queues.ts";
@@ -31,7 +30,7 @@ export function findLeaseOverruns(events: readonly AppEvent[], stated: UserAssum
   const holds = listLockHolds(events).filter(({ key }) => !hasRole("owns", key));
   const effects = listEffects(events).length;
   const overNs = listMarks(events, "healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
-  return [...groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
+  return [...Map.groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
     // A job that finishes after the lock expired shows an overrun only if every job takes this lock. Otherwise the job may be unrelated to it.
     const isTakenByEveryJob = effects > 0 && same.length >= effects;
     const nextEffects = isTakenByEveryJob ? mapAcquiresToEffects(events, name) : undefined;

@@ -1,5 +1,4 @@
 // Guesses which locks belong to periodic work. If nobody acquires such a lock after a fault, that work has not recovered.
-import { groupBy } from "../../core/collections.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
@@ -12,7 +11,7 @@ const formatAssumeFlag = (key: string): string => `periodic-lock=${key}`;
 export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
     stated?.[formatAssumeFlag(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));
-  return [...groupBy(holds, ({ key }) => key)].flatMap(([key, { length }]) => (isPeriodic(key, length) ? key : []));
+  return [...Map.groupBy(holds, ({ key }) => key)].flatMap(([key, { length }]) => (isPeriodic(key, length) ? key : []));
 }
 
 export const isDeclaredNotPeriodic = (key: string, stated: UserAssumptions): boolean =>

@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type AppPlan, listRoles, type Role, servesHttp } from "../../service/plan.ts";
 import { hasRole } from "../../service/queues/queues.ts";
@@ -196,7 +195,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   ).filter(({ kind }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind));
   const claims = statements.findClaims(dequeueCommands, jobWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
-  const lockedReads = groupBy(notes.readsUnderLock, (command) => kindOf({ commands: [command] }));
+  const lockedReads = Map.groupBy(notes.readsUnderLock, (command) => kindOf({ commands: [command] }));
   const isUsualUnderLock = (command: Command) =>
     (lockedReads.get(kindOf({ commands: [command] }))?.length ?? 0) >= effects.length / 2;
   function findLastRead(reads: readonly Request[]): string | undefined {
@@ -301,7 +300,7 @@ function checkProducerRerun(
 export const toSignatureWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
-  [...groupBy(texts, (text) => text)]
+  [...Map.groupBy(texts, (text) => text)]
     .filter(([, { length }]) => length >= Math.max(MIN_OCCURRENCES_OF_TYPICAL_COMMAND, least))
     .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
 

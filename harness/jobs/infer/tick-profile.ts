@@ -1,6 +1,5 @@
 // Measures a cron job in a fault-free run: how long it takes, and with which writes a worker claims a tick (one scheduled execution).
 
-import { groupBy } from "../../core/collections.ts";
 import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 
 export interface CronJobProfile {
@@ -51,7 +50,7 @@ export function findCronClaimWrites(
       hasTexts: write.texts.length > 0,
     }))
     .filter((claim) => !idle.some((one) => matchesCronClaim(claim, one)));
-  return [...groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
+  return [...Map.groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
     const own = same.filter(({ worker }) => worker === effect.worker);
     // If a worker sent the write several times, prefer the attempt that succeeded. One worker may consist of several processes that compete for the lock.
     return (own.length > 0 ? own : same).find(({ isEmpty }) => !isEmpty) ?? own[0] ?? [];

@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { AppRecord, Effect, Failure, InvariantResult, JobRecord, Trial } from "./record.ts";
 
@@ -38,7 +37,7 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
       wrong: readonly JobRecord[],
       excuse: (unit: JobRecord) => Failure["excuse"],
     ) => {
-      for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
+      for (const same of Map.groupBy(wrong, (unit) => `${excuse(unit)}`).values())
         harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
     };
     const { stillStored } = healing ?? trial;

@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { checkDeliveryGuarantee } from "./guarantee.ts";
@@ -92,7 +91,7 @@ function groupViolationsIntoFailures<Seen extends ViolationEvent>(
 ): FailureWithEvents<Seen>[] {
   return trials.flatMap((trial) => {
     const own = incidents.filter((one) => one.property === property && one.trial === trial.id);
-    return [...groupBy(own, (one) => `${one.class} ${whyViolationIsAllowed(one, trial)}`).values()].map((same) => ({
+    return [...Map.groupBy(own, (one) => `${one.class} ${whyViolationIsAllowed(one, trial)}`).values()].map((same) => ({
       property,
       trial,
       kind: "incident",

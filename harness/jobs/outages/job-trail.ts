@@ -1,5 +1,4 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { isScript } from "../../redis/commands.ts";
 import type { CommandEvent } from "../../service/record/events.ts";
@@ -107,7 +106,7 @@ export function createJobCommandLog(
       const index = byWord;
       const done = new Set(effects.map(({ job }) => toStoredJobName(`${job}`, index)));
       const fetches = [...redisOnly().filter(isDequeue), ...noted.filter(isEnqueue).map(treatArgumentsAsReply)];
-      const kinds = groupBy(fetches, (each) => `${each.worker === 0} ${kindOf(each)}`);
+      const kinds = Map.groupBy(fetches, (each) => `${each.worker === 0} ${kindOf(each)}`);
       const names = [...kinds.values()].flatMap((all) => readJobNamesAt(findJobNamePosition(all, done), all));
       if (names.length > 0) return [...new Set(names)].filter((name) => !done.has(name));
       const { fetched, nameOf } = indexJobRows(noted.filter(isStatement), effects);
@@ -165,7 +164,7 @@ function findJobNamePosition(fetches: readonly Request[], done: ReadonlySet<stri
       ),
     ),
   );
-  const places = [...groupBy(named, ({ place }) => String(place)).values()];
+  const places = [...Map.groupBy(named, ({ place }) => String(place)).values()];
   // Score each position by its distinct values. Other numbers in a reply, such as an attempt count, can look like job ids too, but they repeat.
   const different = (all: typeof named) => new Set(all.map(({ word }) => word)).size;
   const most = places.toSorted((a, b) => different(b) - different(a))[0] ?? [];
@@ -213,7 +212,7 @@ function findJobIdField(names: readonly string[], withWord: (word: string) => re
   // Trust a bare number less than a named field such as `invoice: 7`, because it may be a count or another job's id.
   const weight = ([label, { length }]: readonly [string, readonly string[]]) =>
     (label === UNNAMED_FIELD_PLACEHOLDER ? 0.8 : 1) * length;
-  const [best] = [...groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
+  const [best] = [...Map.groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
   return best && 2 * best[1].length >= names.length ? best[0] : undefined;
 }
 

@@ -1,6 +1,5 @@
 // Counts the jobs that Bull or BullMQ workers have completed. A worker that logs a job after its acknowledgement, as in a `completed` listener,
 // can lose that line without losing the job.
-import { getOrCompute } from "../../core/remembered.ts";
 import { isScript } from "../../redis/commands.ts";
 
 export class Acknowledgements<Sender> {
@@ -12,7 +11,7 @@ export class Acknowledgements<Sender> {
     const [name = "", , keyCount] = words;
     if (!isScript(name.toUpperCase()) || !words.includes("returnvalue")) return;
     const queue = words.find((word) => word.endsWith(":completed"));
-    if (queue) getOrCompute(this.queues, queue, () => new Map()).set(words[3 + Number(keyCount)], sender);
+    if (queue) this.queues.getOrInsertComputed(queue, () => new Map()).set(words[3 + Number(keyCount)] ?? "", sender);
   }
 
   listSenders(): Sender[] {

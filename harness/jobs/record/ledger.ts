@@ -1,6 +1,5 @@
 // Builds the list of all submitted jobs and requests with their observed side effects, from which lost and duplicated jobs are found.
 
-import { groupBy } from "../../core/collections.ts";
 import { type AppPlan, findTimetable } from "../../service/plan.ts";
 import {
   type AppEvent,
@@ -90,7 +89,7 @@ export function readJobs(
 type FindJobForEffect = (effect: string, atNs: number) => JobRecord | undefined;
 
 function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: EffectToJobMatcher): FindJobForEffect {
-  const byName = groupBy(offered, ({ name = "" }) => name);
+  const byName = Map.groupBy(offered, ({ name = "" }) => name);
   return (effect, atNs) => {
     const [job = ""] = findJobs(effect);
     return byName.get(job)?.findLast(({ offeredNs, effects }) => offeredNs < atNs && effects.length === 0);

@@ -1,5 +1,4 @@
 import type { ArmRound } from "../../contracts/check.ts";
-import { groupBy } from "../../core/collections.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, FaultTrialOutcome } from "../../results/app-schema.ts";
@@ -79,7 +78,7 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
       return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
     },
   );
-  const excused = groupBy(
+  const excused = Map.groupBy(
     harms.filter(({ excuse }) => excuse),
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,
   );
@@ -132,7 +131,7 @@ export function assembleAppResult({ plan, armRounds, sources = {}, meta }: Resul
 /** Lists the faults that were meant to interrupt a running job, but are not known to have done so, for the report. */
 function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
   const targeted = trials.filter(({ aimed, missed }) => guarantee && aimed && !missed);
-  const names = [...groupBy(targeted, ({ fault }) => `${fault}`)].flatMap(([name, same]) =>
+  const names = [...Map.groupBy(targeted, ({ fault }) => `${fault}`)].flatMap(([name, same]) =>
     interruptedNoJob(same) ? name : [],
   );
   return names.length > 0
@@ -141,7 +140,7 @@ function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
 }
 
 const joinFirstMessagePerCheck = (findings: readonly { check: string; message: string }[]): string =>
-  [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
+  [...Map.groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
 /** Quotes the first two rejected requests with their times, which show whether the service rejected them from the start. */
 function quoteRejectedRequests({ events, nameWorker }: IndexedRound): string[] {

@@ -1,5 +1,4 @@
 import type { Evidence } from "../../contracts/check.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { capitalizeFirstWord } from "../../results/causes.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../service/record/events.ts";
@@ -141,7 +140,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const said = [...refusals, ...round.workerEvents("error"), ...failed, ...round.marks("producer")].filter(
     ({ atNs }) => atNs > healing.healedNs && atNs < endNs,
   );
-  const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
+  const lastSaid = [...Map.groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
     (all) => all.at(-1)!,
   );
   // Only Redis's refusals in the second half of the recovery period explain stuck work. Earlier ones were transient, and a log line may quote one of those.

@@ -1,5 +1,4 @@
 // Joins the verdicts of the stepped rows and of the timed trials, in a new run and in one that `harness check` judges again.
-import { groupBy } from "../../core/collections.ts";
 import { type AppResult, listCrashes } from "../../results/app-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -8,7 +7,7 @@ const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
 
 /** Merges properties with the same name, and keeps the worst state. "Not tested" beats a pass, because each kind of test covers other faults. */
 export function mergeProperties(properties: readonly Property[]): Property[] {
-  return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
+  return [...Map.groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;
     if (same.length === 1 || worst.state === "not tested") return worst;
     if (worst.state === "held")

@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { faultAffectsWorker } from "../../history/fault-windows.ts";
 import type { FaultOutcome, FaultTrialOutcome } from "../../results/app-schema.ts";
 import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../service/record/events.ts";
@@ -51,7 +50,7 @@ export function faultOutcomes(
     // Measure latency only for successful requests, because immediate failures would understate it.
     const tookMs = answers.flatMap(({ phase, detail }) => (phase === "ok" ? detail.tookMs : [])).sort((a, b) => a - b);
     const quantile = (share: number) => tookMs[Math.ceil(share * tookMs.length) - 1] ?? 0;
-    const statuses = [...groupBy(answers, ({ detail }) => String(detail.status))].map(([status, all]) => [
+    const statuses = [...Map.groupBy(answers, ({ detail }) => String(detail.status))].map(([status, all]) => [
       status,
       all.length,
     ]);

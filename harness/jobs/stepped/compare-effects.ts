@@ -1,6 +1,5 @@
 // Compares a job's effects with those of its run without a fault. A call is compared with its content, after its provider has dropped
 // the repeats that it recognizes. This module does no I/O.
-import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatMasked, subtractMultiset } from "../../races/judge/compare.ts";
 import { collectValuesByField, findVolatileFields } from "../../races/judge/noise.ts";
@@ -39,7 +38,10 @@ const MAX_VALUE_LENGTH = 60;
 function toTables(effects: readonly JobEffect[]): Tables {
   const calls = effects.flatMap(splitBatch).flatMap(({ call }) => call ?? []);
   return Object.fromEntries(
-    [...groupBy(calls, formatRoute)].map(([route, same]) => [route, { source: "calls", rows: same.map(readContent) }]),
+    [...Map.groupBy(calls, formatRoute)].map(([route, same]) => [
+      route,
+      { source: "calls", rows: same.map(readContent) },
+    ]),
   );
 }
 

@@ -1,6 +1,5 @@
 // Runs one job a round trip at a time, and saves each state that a crash could leave behind.
 
-import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
@@ -168,7 +167,7 @@ function formatStepLabel(command: string | undefined, changed: readonly string[]
 
 /** Numbers the job's steps that have the same label in the report, as happens when two Lua scripts change the same keys. */
 export function numberRepeatedCommands(states: readonly CrashState[]): void {
-  for (const same of groupBy(states, ({ command }) => command).values())
+  for (const same of Map.groupBy(states, ({ command }) => command).values())
     if (same.length > 1)
       for (const [index, state] of same.entries()) state.command = state.command.replace(/^\S+/, `$& #${index + 1}`);
 }

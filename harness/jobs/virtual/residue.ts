@@ -1,6 +1,6 @@
 // Finds leaked keys, connections, transactions and locks, by comparing the servers' state after a fault with their state after the fault-free run.
 
-import { groupBy, maxBy } from "../../core/collections.ts";
+import { maxBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
@@ -47,7 +47,7 @@ function findAbandonedConnections({ connections, opened }: Inventory): Leak[] {
     next.openedMs > old.activeMs &&
     next.kinds.has(old.last!.kind);
   const abandoned = connections.filter((old) => old.last?.wasStruck && opened.some((next) => replaces(next, old)));
-  return [...groupBy(abandoned, ({ process, server }) => `${process} ${server}`).values()].map((same) => {
+  return [...Map.groupBy(abandoned, ({ process, server }) => `${process} ${server}`).values()].map((same) => {
     const { process, server, last, openedMs, activeMs } = same[0]!;
     const which = same.length === 1 ? "a connection" : formatCountWithNoun(same.length, "connection");
     return {
@@ -90,7 +90,7 @@ export function describeInactivity(
   isMeant: (process: string, server: string) => boolean,
 ): string[] {
   const used = opened.filter(({ process, server, last }) => last && isMeant(process, server));
-  return [...groupBy(used, ({ process, server }) => `${process} ${server}`).values()].flatMap((same) => {
+  return [...Map.groupBy(used, ({ process, server }) => `${process} ${server}`).values()].flatMap((same) => {
     const { process, server, last, activeMs } = maxBy(same, (one) => one.activeMs);
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);

@@ -1,7 +1,6 @@
 // The simulated faults that are injected at fixed times around a cron job's scheduled run (tick), in addition to those at its database commands.
 import type { CommandFault, FaultVariant, Moment } from "../../contracts/command-fault.ts";
 import { DOWN_MS, SEARCH_FAULTS } from "../../contracts/search-faults.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import type { AppPlan, Timetable } from "../../service/plan.ts";
 import { listEffects, listWorkerEvents } from "../../service/record/events.ts";
@@ -86,7 +85,7 @@ export function listDstSchedules(plan: AppPlan, timetable: Timetable): UnseededS
     return { trial, faults: [], startMs: chooseStartMs(plan, timetable, ticks[0]) };
   }
   const list = () => listClockChanges(timetable.timeZone, EPOCH_MS).map(offer);
-  return getOrCompute(dstScheduleCache, JSON.stringify([timetable, plan.startWithinMs]), list);
+  return dstScheduleCache.getOrInsertComputed(JSON.stringify([timetable, plan.startWithinMs]), list);
 }
 
 /** Lists the periods in which injected faults kept workers from working, which excuse a missed cron run. */

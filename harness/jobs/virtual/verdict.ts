@@ -1,6 +1,5 @@
 // Computes the verdict of a simulated run with the same rules as for real processes, and reports it to the fault search.
 
-import { getOrCompute } from "../../core/remembered.ts";
 import { checkNameOfViolationKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { AppPlan } from "../../service/plan.ts";
@@ -172,7 +171,7 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
       startNs,
       graceful: !wasKilled,
     });
-    unit.trial = getOrCompute(restarts, `${startNs} ${wasKilled}`, makeTrial).id;
+    unit.trial = restarts.getOrInsertComputed(`${startNs} ${wasKilled}`, makeTrial).id;
   }
   return [...restarts.values()];
 }

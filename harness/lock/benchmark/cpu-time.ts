@@ -1,6 +1,5 @@
 // Estimates the CPU time that a lock uses. Unlike latency, CPU time does not include the wait for a busy machine.
 
-import { groupBy } from "../../core/collections.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
 import { confidenceIntervalOfRatio, type EstimateWithInterval } from "../../statistics/intervals.ts";
 import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
@@ -30,7 +29,7 @@ export function summariseCpu(
 }
 
 function estimateCycleMs(cycles: readonly TimedLockCycle[]): EstimateWithInterval | undefined {
-  const samplesMs = sorted([...groupBy(cycles, ({ worker }) => worker).values()].flatMap(sampleWorker));
+  const samplesMs = sorted([...Map.groupBy(cycles, ({ worker }) => worker).values()].flatMap(sampleWorker));
   if (samplesMs.length < MIN_SAMPLES) return undefined;
   const [low, high] = quantileConfidenceBounds(samplesMs.length, 0.5);
   const at = (share: number): number => quantile(samplesMs, share) ?? 0;

@@ -3,7 +3,6 @@ import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { EventEmitter, getEventListeners } from "node:events";
 import { createRequire } from "node:module";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 
@@ -106,12 +105,12 @@ function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
     Reflect.set(prototype, name, function (this: Emitter, event: string, ...rest: unknown[]): unknown {
       const cycle = context.getStore();
       if (cycle) {
-        const { cycles, countsBefore } = getOrCompute(watched, this, () => ({
+        const { cycles, countsBefore } = watched.getOrInsertComputed(this, () => ({
           cycles: new Set<Cycle>(),
           countsBefore: new Map(),
         }));
         cycles.add(cycle);
-        getOrCompute(countsBefore, event, () => countListeners(this, event));
+        countsBefore.getOrInsertComputed(event, () => countListeners(this, event));
       }
       return Reflect.apply(add, this, [event, ...rest]);
     });

@@ -1,7 +1,6 @@
 // Parses `--call` into statements and their free variables.
 import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
-import { getOrCompute } from "../../core/remembered.ts";
 
 /**
  * The variable that replaces `default` (a module's default export) when a `--call` expression is compiled, because `default` is a
@@ -56,8 +55,7 @@ export function hoistConstructorCalls(
     });
     if (!node) return step;
     const code = step.code.slice(node.start, node.end);
-    const { result } = getOrCompute(
-      instances,
+    const { result } = instances.getOrInsertComputed(
       code,
       () => parseCallStatements(`$instance${instances.size} = ${code}`)[0]!,
     );

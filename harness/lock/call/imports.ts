@@ -3,7 +3,6 @@ import { realpathSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { withRealFileSystem } from "../../core/disk.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { readModuleSource, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
@@ -90,7 +89,7 @@ const importsByFile = new Map<string, ScannedImports>();
 export const listImports = (file: string): ReadonlyMap<string, ImportBinding> => scanImports(file).byName;
 
 function scanImports(file: string): ScannedImports {
-  return getOrCompute(importsByFile, file, () => {
+  return importsByFile.getOrInsertComputed(file, () => {
     const bindings = new Map<string, ImportBinding>();
     const all: ImportBinding[] = [];
     const depths = new Map([[toRealPath(file), 1]]);
@@ -100,14 +99,14 @@ function scanImports(file: string): ScannedImports {
         for (const [local, exported] of readClause(clause)) {
           const binding = { specifier, from, exported, isDirect: depth === 1 };
           all.push(binding);
-          getOrCompute(bindings, local, () => binding);
+          bindings.getOrInsertComputed(local, () => binding);
         }
       for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
         const own = resolveProjectFile({ specifier, from });
         if (own === undefined || depths.has(own)) continue;
         depths.set(own, depth + 1);
         for (const exported of listExports(readSource(own)))
-          getOrCompute(bindings, exported, () => ({ specifier, from, exported }));
+          bindings.getOrInsertComputed(exported, () => ({ specifier, from, exported }));
       }
     }
     return { byName: bindings, all };
@@ -151,7 +150,7 @@ function listDependencies(folder: string): string[] {
 
 /** Finds the Redis library to use: the one that the file imports, else a dependency of its project, else Holdfast's own ioredis. */
 export const findClientLibrary = (file: string): Omit<ImportBinding, "exported"> =>
-  getOrCompute(librariesByFile, file, () => withRealFileSystem(() => chooseLibrary(toRealPath(file))));
+  librariesByFile.getOrInsertComputed(file, () => withRealFileSystem(() => chooseLibrary(toRealPath(file))));
 
 function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
   const imported = scanImports(from).all.map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));

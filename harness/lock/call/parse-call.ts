@@ -1,6 +1,5 @@
 // `--call` is JavaScript. Its first statements may set up a worker, and the others run for each job.
 import { messageOf } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import {
   DEFAULT_EXPORT_ALIAS,
   hoistConstructorCalls,
@@ -48,7 +47,8 @@ const calls = new Map<string, CompiledCallOption>();
  * Compiles a `--call` expression into setup, acquire and release functions.
  * @throws Error that explains the mistake and shows a valid expression
  */
-export const parseCallOption = (text: string): CompiledCallOption => getOrCompute(calls, text, () => compileCall(text));
+export const parseCallOption = (text: string): CompiledCallOption =>
+  calls.getOrInsertComputed(text, () => compileCall(text));
 
 function refuse(problem: string): never {
   throw new Error(`${problem}. Write it like ${EXAMPLES}`);

@@ -1,6 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy, memoizePerObject } from "../../core/collections.ts";
-import { getOrCompute } from "../../core/remembered.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { clockErrorNs, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
 
 /** The side effect of one job execution. It counts once, even if a client resent it. */
@@ -38,7 +37,7 @@ function readEffects(index: RoundIndex): Map<string, ExecutionEffect[]> {
     seen.add(execution);
     const steps = index.executions.get(execution);
     const effect = describe(steps, execution, job, proof, steps ? clockErrorNs(index, steps) : 0);
-    getOrCompute(byJob, job, () => []).push(effect);
+    byJob.getOrInsertComputed(job, () => []).push(effect);
   };
   for (const entry of index.witness) {
     if (entry.execution === undefined) continue;
@@ -87,7 +86,7 @@ export function findConflictingDocuments(index: RoundIndex): string[] {
       ? [{ document: detail.document, value: detail.value }]
       : [],
   );
-  return [...groupBy(writes, ({ document }) => document)]
+  return [...Map.groupBy(writes, ({ document }) => document)]
     .filter(([, own]) => own.some(({ value }) => value !== own[0]!.value))
     .map(([document]) => document);
 }

@@ -1,4 +1,4 @@
-import { groupBy, maxBy, memoizePerObject } from "../../core/collections.ts";
+import { maxBy, memoizePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommandEvent } from "../../history/trace-events.ts";
 import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
@@ -68,7 +68,7 @@ export const fencingChecker: LockPropertyChecker = {
   cases(round) {
     const fenced = fencedHolds(round);
     if (fenced.length === 0) return [];
-    const byName = [...groupBy(fenced, ({ hold }) => hold.key).values()];
+    const byName = [...Map.groupBy(fenced, ({ hold }) => hold.key).values()];
     const broken = byName.flatMap((holds) => [...notUnique(holds), ...backwards(holds), ...outOfOrder(round, holds)]);
     const writes = byName.flatMap((holds) => holds.flatMap((one) => judgeWrite(round, one, holds) ?? []));
     const isOfClocks = broken.length > 0 && areFromClocks(fenced.map(({ hold, fence }) => ({ ...hold, fence })));
@@ -110,7 +110,7 @@ const anomalyOf = (
 });
 
 function notUnique(holds: readonly FencedHold[]): Anomaly[] {
-  return [...groupBy(holds, ({ fence }) => String(fence)).values()].flatMap(([first, second]) =>
+  return [...Map.groupBy(holds, ({ fence }) => String(fence)).values()].flatMap(([first, second]) =>
     first && second
       ? anomalyOf(
           "token not unique",
@@ -146,7 +146,7 @@ function outOfOrder(round: LockRound, holds: readonly FencedHold[]): Anomaly[] {
   const taken = holds
     .flatMap((one) => round.keysOf(one.hold).map((key) => ({ ...one, key })))
     .sort((a, b) => a.key.startNs - b.key.startNs);
-  return [...groupBy(taken, ({ key }) => String(key.node)).values()].flatMap((onNode) =>
+  return [...Map.groupBy(taken, ({ key }) => String(key.node)).values()].flatMap((onNode) =>
     onNode.slice(1).flatMap((one, at): Anomaly[] => {
       const former = onNode[at]!;
       if (one.fence >= former.fence) return [];
@@ -186,7 +186,7 @@ function countsOf(round: LockRound, hold: LockHold): CommandEvent[] {
 }
 
 const countsByWorker = memoizePerObject(({ trace }: LockRound) =>
-  groupBy(
+  Map.groupBy(
     trace.filter(isCommandEvent).filter(({ detail }) => /^H?INCR(BY)?$/.test(detail.command)),
     ({ detail }) => String(detail.worker),
   ),

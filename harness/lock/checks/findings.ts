@@ -1,5 +1,5 @@
 import type { Diagnosis, Finding } from "../../contracts/check.ts";
-import { groupBy, maxBy } from "../../core/collections.ts";
+import { maxBy } from "../../core/collections.ts";
 import { isProvenCause, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
 import { type ClassifiedAnomaly, observation, provenCause } from "./checker.ts";
 import { CLIENT_DEFECT_TAG } from "./client-defect.ts";
@@ -13,7 +13,7 @@ export function groupAnomaliesIntoFindings(
 ): Record<"findings" | "warnings" | "limits", Finding[]> {
   const idOf = ({ round, tag, kind, limit }: ClassifiedAnomaly) =>
     `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
-  const groups = groupBy(cases, idOf);
+  const groups = Map.groupBy(cases, idOf);
   const shown = new Map([...groups].map(([id, group]) => [id, maxBy(group, ({ weight = 0 }) => weight)]));
   const explaining = new Set<string>();
   for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {

@@ -2,7 +2,6 @@
 // nobody renews or releases all follow from that event. This file finds the event, so that its consequences count as one defect.
 
 import type { FaultEffects } from "../../contracts/fault.ts";
-import { groupBy } from "../../core/collections.ts";
 import type { FaultWindow, TimeSpan } from "../../history/fault-windows.ts";
 import type { KeyLifetime } from "../../history/keys.ts";
 import { KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
@@ -34,7 +33,7 @@ export function listUnreportedGrants(cases: readonly ClassifiedAnomaly[]): Class
   const reported = cases.filter(({ tag, kind }) => kind !== "limit" && KEYLESS_GRANT_TAGS.includes(tag));
   const explained = new Set(reported.map(({ executions }) => executions[0]));
   const unexplained = violations.filter(({ executions }) => !executions.some((one) => explained.has(one)));
-  return [...groupBy(unexplained, ({ round }) => round)].flatMap(([round, own]) => {
+  return [...Map.groupBy(unexplained, ({ round }) => round)].flatMap(([round, own]) => {
     const endsNs = new Map(own.flatMap(({ executions, atNs }) => executions.map((one) => [one, atNs + round.errorNs])));
     return round.holds
       .filter((hold) => hold.startNs <= (endsNs.get(hold.execution) ?? -1) && lacksOk(round, hold))

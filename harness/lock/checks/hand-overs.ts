@@ -1,6 +1,5 @@
 // Evidence for the progress check: workers that were refused a lock acquired it later.
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import { isUnsuccessfulAcquire, type JobExecution } from "../../history/round-index.ts";
@@ -54,7 +53,9 @@ export function describeStarvedKeys(round: LockRound): string[] {
     return [
       `Acquire did not succeed for ${formatCountWithNoun(unserved.length, "key")} that no other worker had requested.`,
     ];
-  return [...groupBy(unserved, ({ key = "" }) => key)].flatMap(([key, own]) => describeUnserved(round, key, own) ?? []);
+  return [...Map.groupBy(unserved, ({ key = "" }) => key)].flatMap(
+    ([key, own]) => describeUnserved(round, key, own) ?? [],
+  );
 }
 
 function describeUnserved(round: LockRound, key: string, unserved: readonly JobExecution[]): string | undefined {

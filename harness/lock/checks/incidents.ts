@@ -2,7 +2,6 @@
 // hide another bug with the same symptom.
 
 import type { FaultEffects } from "../../contracts/fault.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import {
@@ -49,7 +48,7 @@ export function attachViolationCauses(rows: readonly Property[], cases: readonly
       ({ kind, property, round }) =>
         kind === "violation" && property === row.name && round.index.armRound.arm === row.arm,
     );
-    const alike = groupBy(own, ({ round, tag }) => `${round.index.armRound.round} ${tag}`);
+    const alike = Map.groupBy(own, ({ round, tag }) => `${round.index.armRound.round} ${tag}`);
     const traced = [...alike.values()].flatMap((same) => same.sort((a, b) => a.atNs - b.atNs).slice(0, MAX_TRACED));
     return own.length === 0
       ? row

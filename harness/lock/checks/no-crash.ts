@@ -1,5 +1,5 @@
 import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
-import { groupBy, maxBy } from "../../core/collections.ts";
+import { maxBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import {
@@ -125,7 +125,7 @@ const GROWTH_BYTES = 50 * 2 ** 20;
 function memoryGrowth({ index }: LockRound): Anomaly[] {
   const heapOf = ({ detail }: HistoryEvent) => Number(detail?.heapUsedBytes ?? 0);
   const samples = index.samples.filter((sample) => heapOf(sample) > 0);
-  return [...groupBy(samples, workerName).values()].flatMap((own): Anomaly[] => {
+  return [...Map.groupBy(samples, workerName).values()].flatMap((own): Anomaly[] => {
     if (own.length < ENOUGH_SAMPLES) return [];
     const third = Math.floor(own.length / 3);
     const early = maxBy(own.slice(0, third), heapOf);

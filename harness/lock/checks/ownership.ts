@@ -1,5 +1,4 @@
 import type { Diagnosis } from "../../contracts/check.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { AppliedKeyChange, KeyLifetime } from "../../history/keys.ts";
@@ -320,7 +319,7 @@ function tokensUsedAgain(round: LockRound): Anomaly[] {
       ...(key && key.value !== token ? [{ hold, token: key.value, isInRedis: true }] : []),
     ];
   });
-  return [...groupBy(tokens, ({ hold, token }) => `${hold.key}\n${token}`).values()].flatMap(
+  return [...Map.groupBy(tokens, ({ hold, token }) => `${hold.key}\n${token}`).values()].flatMap(
     ([first, ...others]): Anomaly[] => {
       const { hold, token, isInRedis } = first!;
       const second = others.find((other) => !isInRedis || other.hold.execution.worker !== hold.execution.worker)?.hold;

@@ -1,6 +1,5 @@
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { CommandDetail } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 
 /** A Redis command's signature, ignoring keys and tokens. Undefined if the event is not a command. */
 function shapeOf({ detail, outcome }: Evidence): string | undefined {
@@ -18,7 +17,7 @@ export function withSourceLinesFrom(searched: readonly Finding[], finding: Findi
   const own = searched.filter(({ arm }) => arm === finding.arm);
   if (!own.some(({ check, class: kind }) => check === finding.check && kind === finding.class)) return finding;
   const placed = own.flatMap(({ evidence }) => evidence).filter((event) => shapeOf(event) && event.detail?.place);
-  const byShape = groupBy(placed, (event) => shapeOf(event)!);
+  const byShape = Map.groupBy(placed, (event) => shapeOf(event)!);
   const evidence = finding.evidence.map((event) => {
     const [place, another] = new Set(byShape.get(shapeOf(event) ?? "")?.map(({ detail }) => detail?.place));
     return place && !another ? { ...event, detail: { ...event.detail, place } } : event;

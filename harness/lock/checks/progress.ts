@@ -1,5 +1,4 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
   type FaultWindow,
@@ -191,13 +190,13 @@ function refusals(round: LockRound): Anomaly[] {
   const isQuorum = capabilities.nodes > 1;
   // Allow a quorum lock one extra TTL: after a split vote, in which no worker wins a majority, the keys may stay until they expire.
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
-  return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
+  return [...Map.groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
     const freeSince = findFreeSince(attempts, lockedPeriodsOf(round)(name), isQuorum);
     const freeSinceNs = (attempt: FailedAcquire) => freeSince.get(attempt) ?? 0;
     const needless = attempts.filter(
       (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
     );
-    const stretches = [...groupBy(needless, (attempt) => String(freeSinceNs(attempt))).values()];
+    const stretches = [...Map.groupBy(needless, (attempt) => String(freeSinceNs(attempt))).values()];
     return stretches.flatMap((stretch): Anomaly[] => {
       const [first, last] = [stretch[0]!, stretch.at(-1)!];
       const span = { startNs: first.invoke.atNs, endNs: last.end.atNs };
@@ -357,7 +356,7 @@ function sharedKeys(round: LockRound): Anomaly[] {
     return [{ ...found, executions: [], message, notes: () => [[ready, "Holdfast calls the lock's redisKeys()"]] }];
   }
   const held = round.holds.flatMap((hold) => round.keysOf(hold).filter(({ type }) => type === "string"));
-  const shared = [...groupBy(held, ({ physicalKey }) => physicalKey).values()].filter(
+  const shared = [...Map.groupBy(held, ({ physicalKey }) => physicalKey).values()].filter(
     (entries) => new Set(entries.map(lockNameOf)).size > 1,
   );
   return (shared.length === 0 ? [] : unsuccessful(round)).flatMap((attempt): Anomaly[] => {

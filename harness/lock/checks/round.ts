@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { type LockPlan, otherTimesMs } from "../../contracts/lock-plan.ts";
-import { groupBy, memoizePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import {
   type FaultWindow,
   faultAffectsWorker,
@@ -107,12 +107,12 @@ export class LockRound {
     const { entries, unknown } = reconstructKeyStates(this.replayedTrace(), this.timeOf);
     const names = new Map(this.trace.filter(isCommandEvent).map(({ key, detail }) => [detail.physicalKey, key]));
     this.entries = entries.filter(({ written }) => written.event.key !== undefined);
-    this.unknown = groupBy(unknown, ({ physicalKey }) =>
+    this.unknown = Map.groupBy(unknown, ({ physicalKey }) =>
       physicalKey === undefined ? "" : (names.get(physicalKey) ?? "\n"),
     );
-    this.holdsByName = groupBy(this.holds, ({ key }) => key);
-    this.entriesByName = groupBy(this.entries, lockNameOf);
-    this.commandsByName = groupBy(this.trace.filter(isCommandEvent), ({ key = "" }) => key);
+    this.holdsByName = Map.groupBy(this.holds, ({ key }) => key);
+    this.entriesByName = Map.groupBy(this.entries, lockNameOf);
+    this.commandsByName = Map.groupBy(this.trace.filter(isCommandEvent), ({ key = "" }) => key);
     for (const entry of this.entries)
       if (this.isEvictedAfterLease(entry)) entry.end = { how: "expired", event: entry.end?.event };
     for (const hold of this.holds) this.claimEntries(hold);
@@ -389,7 +389,7 @@ export class LockRound {
         previous.endNs < calledNs
       );
     };
-    const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
+    const own = [...Map.groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const lockKeys = preferring(onNode, (entry) => entry.written.isChecked);
       const outsideRelease = lockKeys.filter((entry) => hasToken(entry) || !this.isOfRelease(key, entry.written));

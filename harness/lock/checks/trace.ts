@@ -1,5 +1,5 @@
 import type { CommandDetail } from "../../contracts/history.ts";
-import { groupBy, memoizePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { createOverlapLookup, type TimeSpan } from "../../history/fault-windows.ts";
 import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
 import { findWorkerIncarnation, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
@@ -144,9 +144,9 @@ const ROUNDING_NS = 1e6;
  */
 function inferSenders(index: RoundIndex, trace: readonly TraceEvent[]): ReadonlyMap<string, number | undefined> {
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
-  const byToken = groupBy(grants, ({ token = "" }) => token);
+  const byToken = Map.groupBy(grants, ({ token = "" }) => token);
   const senders = new Map<string, number | undefined>();
-  for (const [connection, sent] of groupBy(trace.filter(isDirectClientCommand), connectionOf)) {
+  for (const [connection, sent] of Map.groupBy(trace.filter(isDirectClientCommand), connectionOf)) {
     const recorded = sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker;
     const holders = () =>
       sent.flatMap(({ detail }) => listNonKeyArguments(detail).flatMap((word) => byToken.get(word) ?? []));

@@ -1,5 +1,4 @@
 // Counts a lock's machine-independent costs. Virtual time advances only in round trips and timers, so both can be counted.
-import { groupBy } from "../../core/collections.ts";
 import type { LockCosts } from "../../results/lock-schema.ts";
 import { MEAN_ROUND_TRIP_MS } from "../../simulation/net/network.ts";
 import { mean } from "../../statistics/quantiles.ts";
@@ -77,7 +76,7 @@ function timeCalls(calls: Calls, { holds, index }: LockRound): { ms: number; com
 
 /** The mean delay between one holder's release and the grant to a waiting acquire. */
 function meanExtraWaitMs({ holds }: LockRound): number | undefined {
-  const waitsMs = [...groupBy(holds, ({ key }) => key).values()].flatMap(([holder, waiter]) => {
+  const waitsMs = [...Map.groupBy(holds, ({ key }) => key).values()].flatMap(([holder, waiter]) => {
     const calledNs = waiter?.acquire.invoke?.atNs ?? Number.POSITIVE_INFINITY;
     const hasWaited = holder && waiter && calledNs < holder.endNs && holder.endNs <= waiter.startNs;
     return hasWaited ? (waiter.startNs - holder.endNs) / 1e6 : [];

@@ -2,7 +2,6 @@
 import { relative } from "node:path";
 import type { Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, loadStartNs, overlapsInterval } from "../../history/fault-windows.ts";
 import { findingTag, isProvenCause } from "../../results/causes.ts";
@@ -70,7 +69,7 @@ async function removeLeftovers(finding: Finding, { schedule, played, play }: Exp
   const suspects = leftovers.filter(
     (one) => outlastsLease(round, one) || one.endNs >= (finding.evidence.at(-1)?.atNs ?? 0),
   );
-  for (const removed of [...groupBy(suspects, ({ shape }) => shape).values()].slice(0, MAX_REMOVALS)) {
+  for (const removed of [...Map.groupBy(suspects, ({ shape }) => shape).values()].slice(0, MAX_REMOVALS)) {
     const first = removed[0]!;
     // For the lock's own key, keep the more specific diagnosis from the history, such as a missing TTL.
     const isLockKey = round.entries.some(

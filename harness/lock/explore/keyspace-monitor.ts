@@ -1,7 +1,6 @@
 // Tracks what a lock stores, by reading the simulated Redis after each write. Unlike inferring state from the command trace, this
 // also covers lists, streams and counters.
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { CommandEvent } from "../../history/trace-events.ts";
 import { encodeReply } from "../../redis/resp.ts";
@@ -65,15 +64,15 @@ export class KeyspaceMonitor {
     if (kind === "read" || kind === "none" || kind === "flush") return;
     // Read the key in a microtask, because a command is traced just before it runs.
     if (this.unread.size === 0) void Promise.resolve().then(this.readAll);
-    getOrCompute(this.unread, `${detail.node} ${detail.db} ${detail.physicalKey}`, () => []).push(
-      event as CommandEvent,
-    );
+    this.unread
+      .getOrInsertComputed(`${detail.node} ${detail.db} ${detail.physicalKey}`, () => [])
+      .push(event as CommandEvent);
   };
 
   private readonly readAll = (): void => {
     for (const [id, writes] of this.unread)
       this.read(
-        getOrCompute(this.presentByKey, id, () => new Map()),
+        this.presentByKey.getOrInsertComputed(id, () => new Map()),
         writes,
       );
     this.unread.clear();
@@ -94,7 +93,7 @@ export class KeyspaceMonitor {
       present.delete(member);
     }
     for (const member of members) {
-      const item = getOrCompute(present, member, () => {
+      const item = present.getOrInsertComputed(member, () => {
         const written = writes.find(({ detail }) => detail.args.includes(member)) ?? writes[0]!;
         this.items.push({ kind, member, written, endNs: nowNs });
         return this.items.at(-1)!;

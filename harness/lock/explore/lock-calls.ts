@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import { isScript } from "../../redis/commands.ts";
@@ -79,7 +78,7 @@ export class LockCallSiteRecorder {
       // Ignore connections that do not start with a RESP array (`*`), because a lock may also talk to servers other than Redis.
       if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;
       const commands: string[][] = [];
-      const { parser, unanswered } = getOrCompute(this.connections, socket, () => new Connection());
+      const { parser, unanswered } = this.connections.getOrInsertComputed(socket, () => new Connection());
       parser.push(packet, commands);
       for (const [word = "", ...args] of commands) {
         const request = trackRequestCallSite(packet, Buffer.from([word, ...args].join(" "), "latin1"), word)!;

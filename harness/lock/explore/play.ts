@@ -3,7 +3,6 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { planMatrixCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobFromModule } from "../../lock/worker/lock-worker.ts";
@@ -124,7 +123,7 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
   async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<LoadWorkerModules> {
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
-    const loaded = await getOrCompute(copiesByHosts, hasOwnHosts, () =>
+    const loaded = await copiesByHosts.getOrInsertComputed(hasOwnHosts, () =>
       loadModulesPerSimulatedProcess(
         { lock: module.path, call: readCallOption(module.options), job: path, workers: MAX_WORKERS },
         hosts,
@@ -136,7 +135,9 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
   return async (schedule, { calls, removed = [] } = {}) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
-    const startProcess = await getOrCompute(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
+    const startProcess = await starters.getOrInsertComputed(`${plan.job.path} ${plan.hasOwnHosts}`, () =>
+      starterFor(plan),
+    );
     checks ??= loadCustomChecks(plan);
     await checks;
     const { areTimersExact } = schedule;

@@ -1,5 +1,4 @@
 import type { Finding } from "../../contracts/check.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { findingTag, GRANT_WITHOUT_KEY, isProvenCause, nameRootCause } from "../../results/causes.ts";
 import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -75,7 +74,7 @@ export class PropertyResultAggregator {
       return [row.state === "held" ? { ...row, tested: { schedules: 1, ...row.tested } } : row];
     });
     this.unviolated = mergePropertyResults([...this.unviolated, ...rows]);
-    for (const line of leftOut) getOrCompute(this.leftOut, line.split(":")[0]!, () => line);
+    for (const line of leftOut) this.leftOut.getOrInsertComputed(line.split(":")[0]!, () => line);
     for (const finding of findings) {
       const { inherent, property = finding.check, limit = findingTag(finding) } = finding;
       if (inherent && !this.limits.has(limit)) this.limits.set(limit, finding);

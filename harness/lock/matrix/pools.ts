@@ -1,7 +1,6 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { MIN_PROXY_CLIENTS, needsProxyPortPerWorker } from "../run/run-network.ts";
@@ -71,7 +70,7 @@ export function createServerPool(
       const kind = kinds.get(servers);
       if (kind === undefined) return;
       if (state === "doubtful" || broken.has(servers)) return await discard(servers);
-      getOrCompute(idle, kind, () => []).push(servers);
+      idle.getOrInsertComputed(kind, () => []).push(servers);
     },
     async close() {
       await Promise.all([...kinds.keys()].map(discard));

@@ -1,5 +1,4 @@
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import type { AcquireChartPoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
@@ -123,7 +122,7 @@ function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
   const acquires = new Map<number, number[]>();
   for (const { atNs, tookNs } of facts.acquires) {
     const step = stepOf(atNs);
-    getOrCompute(acquires, step, () => []).push(tookNs);
+    acquires.getOrInsertComputed(step, () => []).push(tookNs);
   }
   const lastOfLoad = Math.ceil(loadNs / 1e6 / stepMs) - 1;
   const last = Math.max(lastOfLoad, ...[offered, achieved, duplicates, acquires].flatMap((map) => [...map.keys()]));

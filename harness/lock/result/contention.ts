@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import {
   isUnsuccessfulAcquire,
   type JobExecution,
@@ -31,8 +30,8 @@ export interface RoundContention {
 export function measureContention(round: LockRound): RoundContention {
   const { index } = round;
   const tries = triesOf(index);
-  const holds = groupBy(listLockHolds(index), ({ key }) => key);
-  const byKey = groupBy(tries, ({ key }) => key);
+  const holds = Map.groupBy(listLockHolds(index), ({ key }) => key);
+  const byKey = Map.groupBy(tries, ({ key }) => key);
   const isTraced = index.trace.length > 0;
   return {
     waitsNs: waitsOf(tries),

@@ -1,5 +1,4 @@
 import { findHotKeys } from "../../contracts/lock-plan.ts";
-import { groupBy } from "../../core/collections.ts";
 import type { TimeSpan } from "../../history/fault-windows.ts";
 import type { JobExecution } from "../../history/round-index.ts";
 import type { HotKeyFigures } from "../../results/lock-schema.ts";
@@ -21,12 +20,12 @@ export function measureHotKeys(round: LockRound, load: TimeSpan): HotKeyFigures 
   const ended = granted.filter(({ endNs }) => endNs <= load.endNs);
   const mostHolds = Math.min(hotKeys.count * capabilities.holders, plan.workers * plan.concurrency);
   const possibleNs = mostHolds * (load.endNs - load.startNs);
-  const byWorker = groupBy(granted, ({ execution }) => execution.worker);
+  const byWorker = Map.groupBy(granted, ({ execution }) => execution.worker);
   const waitsNs = executions.map((execution) => lengthWithin(findWait(round, execution), load));
   return {
     meanHoldMs: mean(ended.map(({ startNs, endNs }) => (endNs - startNs) / 1e6)),
     shareOfCeiling: possibleNs > 0 ? sum(holds, (hold) => lengthWithin(hold, load)) / possibleNs : 0,
-    handOver: summariseLatencies([...groupBy(granted, ({ key }) => key).values()].flatMap(timeHandOvers)),
+    handOver: summariseLatencies([...Map.groupBy(granted, ({ key }) => key).values()].flatMap(timeHandOvers)),
     fairness: jainIndex(Array.from({ length: plan.workers }, (_, at) => byWorker.get(at + 1)?.length ?? 0)),
     longestStarvationMs: waitsNs.reduce((longest, ns) => Math.max(longest, ns), 0) / 1e6,
     retries: sum(executions, ({ acquires }) => Math.max(0, acquires.length - 1)),

@@ -1,5 +1,4 @@
 import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import type { MachineUsage } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -8,7 +7,7 @@ import { sum } from "../../statistics/sums.ts";
 export function readMachineUsage({ milestones, samples }: RoundIndex): MachineUsage | undefined {
   const detail = milestones.get("load-end")?.detail;
   if (detail === undefined) return undefined;
-  const loopShares = [...groupBy(samples, ({ worker }) => worker).values()].map((own) => {
+  const loopShares = [...Map.groupBy(samples, ({ worker }) => worker).values()].map((own) => {
     const activeMs = addUp(own, "loopActiveMs");
     return activeMs === 0 ? 0 : activeMs / (activeMs + addUp(own, "loopIdleMs"));
   });

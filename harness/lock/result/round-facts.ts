@@ -1,7 +1,6 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import type { ReferenceDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy } from "../../core/collections.ts";
 import {
   endOfRoundNs,
   type FaultWindow,
@@ -208,7 +207,7 @@ function acquiresOf(executions: readonly JobExecution[]): TimedAcquire[] {
 /** For each job that got the lock: when it first did, and how long that was after its first call, on any worker. */
 function firstGrants(acquires: readonly TimedAcquire[]): Map<string, { atNs: number; waitedNs: number }> {
   const grants = new Map<string, { atNs: number; waitedNs: number }>();
-  for (const [job, calls] of groupBy(acquires, ({ job }) => job)) {
+  for (const [job, calls] of Map.groupBy(acquires, ({ job }) => job)) {
     const grantedNs = calls.filter(({ outcome }) => outcome === "granted").map(({ atNs }) => atNs);
     if (job === undefined || grantedNs.length === 0) continue;
     const atNs = Math.min(...grantedNs);
@@ -259,7 +258,7 @@ function readReferences(
 function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Map<FaultWindow, number> {
   const during = interruptionsDuring(index);
   const burstsNs = new Map<FaultWindow, number>();
-  for (const [job = "", [first]] of groupBy(acquires, ({ job }) => job)) {
+  for (const [job = "", [first]] of Map.groupBy(acquires, ({ job }) => job)) {
     const arrivedNs = plannedNs(index.arrivals.get(job) ?? {});
     if (!first || arrivedNs === undefined) continue;
     // End the post-pause burst just after the last acquire was called, since a blocking acquire may return much later.

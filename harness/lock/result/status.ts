@@ -1,5 +1,4 @@
 import { findHotKeys, type LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, isInterruptingFault, overlapsInterval } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
@@ -208,7 +207,7 @@ function joinOverlapping(faults: readonly FaultWindow[][]): FaultWindow[][] {
 
 /** Groups the periods in which faults were active by fault id, so that a fault with several targets counts once. */
 function faultsOf(index: RoundIndex, accept: (window: FaultWindow) => boolean): FaultWindow[][] {
-  return [...groupBy(faultWindows(index).filter(accept), ({ id }) => id).values()];
+  return [...Map.groupBy(faultWindows(index).filter(accept), ({ id }) => id).values()];
 }
 
 function countHit(faults: readonly FaultWindow[][], duplicates: readonly DuplicateJob[]): number {

@@ -1,5 +1,4 @@
 import type { EffectOutcome } from "../../contracts/job.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import type { EffectLogClient, EffectLogEntry, EffectLogReader } from "../run/effect-log.ts";
@@ -87,6 +86,6 @@ export class SimulatedEffectLog {
   }
 
   private documentNamed(name: string): Document {
-    return getOrCompute(this.documents, name, () => ({ value: 0, version: 0, highestToken: -1 }));
+    return this.documents.getOrInsertComputed(name, () => ({ value: 0, version: 0, highestToken: -1 }));
   }
 }

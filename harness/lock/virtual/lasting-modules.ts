@@ -2,7 +2,6 @@ import { statSync } from "node:fs";
 import { basename, join } from "node:path";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { listFolder } from "../../core/env-files.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { tryReadJsonFile } from "../../core/text-file.ts";
 import { listImports, readSource } from "../call/imports.ts";
 
@@ -21,10 +20,12 @@ const byFile = new Map<string, boolean>();
 
 /** True: the file is slow to evaluate and holds no state of a lock, so the processes of one worker may share it. */
 export const isCachedAcrossProcesses = (file: string): boolean =>
-  getOrCompute(byFile, file, () => {
+  byFile.getOrInsertComputed(file, () => {
     const folder = PACKAGE_FOLDER.exec(file)?.[0];
     if (folder === undefined) return validatesSettings(file);
-    return getOrCompute(byFolder, folder, () => withRealFileSystem(() => !concernsLocks(folder) && isLarge(folder)));
+    return byFolder.getOrInsertComputed(folder, () =>
+      withRealFileSystem(() => !concernsLocks(folder) && isLarge(folder)),
+    );
   });
 
 const SETTINGS_FILE = /\b(env|environment|config|settings)\b[^/]*(\/[^/]+)?$/;

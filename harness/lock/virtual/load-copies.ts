@@ -6,7 +6,6 @@ import { UnavailableError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
 import { loadModule, requireExportedFunction } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { VirtualNetwork } from "../../simulation/net/network.ts";
 import { reportProgress } from "../../simulation/process/progress.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
@@ -122,7 +121,9 @@ async function copyLibrariesOfBuiltIns(): Promise<void> {
 
 /** Requires the current simulated process's own copy of a library. */
 export function requireInProcess(file: string): unknown {
-  return getOrCompute(libraryLoaders, currentSimulation().time.current, () => new Loader(host)).require(file, file);
+  return libraryLoaders
+    .getOrInsertComputed(currentSimulation().time.current, () => new Loader(host))
+    .require(file, file);
 }
 
 interface Copy {
@@ -219,7 +220,7 @@ async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
 async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<WorkloadModules> {
   const loadCopy = (path: string) =>
     builtIns.get(path) ??
-    loadModule(path, (file) => loader.load(getOrCompute(realPaths, file, () => realpathSync(file))));
+    loadModule(path, (file) => loader.load(realPaths.getOrInsertComputed(file, () => realpathSync(file))));
   return {
     createLock: lockFactoryFromModule(await loadCopy(lock), lock, call, createProjectImporter(lock, loader)),
     createConsumer:

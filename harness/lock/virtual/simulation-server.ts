@@ -4,7 +4,6 @@ import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import { collectGarbage } from "../../core/garbage.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -123,8 +122,7 @@ export class LockSimulationRpcHandler {
       job: job.path,
       queue: usesSimulatedQueue(plan) ? undefined : queue.path,
     };
-    const { loaded, startProcess } = getOrCompute(
-      this.copies,
+    const { loaded, startProcess } = this.copies.getOrInsertComputed(
       JSON.stringify([paths, lock.options, plan.hasOwnHosts]),
       () => {
         const loaded: LoadWorkloads[] = [];

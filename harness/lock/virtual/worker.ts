@@ -1,4 +1,3 @@
-import { getOrCompute } from "../../core/remembered.ts";
 import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
@@ -99,7 +98,7 @@ export function startSimulatedWorker(
       },
     );
     const { lock } = connected;
-    const detail = getOrCompute(knownFacts, startProcess, () => ({
+    const detail = knownFacts.getOrInsertComputed(startProcess, () => ({
       simulated: true as const,
       ...describeLockForChecks(lock),
     }));

@@ -1,7 +1,6 @@
 // Runs test cases on real processes. For speed, the databases are reset between cases, and the service keeps running.
 import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
@@ -240,7 +239,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       );
       const [answer] = run.outcome?.answers ?? [];
       if (answer && answer.status !== 429 && !running.verified)
-        getOrCompute(this.usualStatuses, schedule.trial.scenario, () => formatStatus(answer));
+        this.usualStatuses.getOrInsertComputed(schedule.trial.scenario, () => formatStatus(answer));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (error instanceof HangsPastLimitError) await this.stop();

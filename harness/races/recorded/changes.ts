@@ -1,5 +1,4 @@
 // Summarises which tables, columns and rows a recorded request changed.
-import { groupBy } from "../../core/collections.ts";
 import type { Row, Tables } from "../../service/data/outcome.ts";
 import { parseTimestampMs } from "../judge/noise.ts";
 
@@ -28,7 +27,7 @@ export function summariseChanges(changes: Tables, nowMs: number): RequestChanges
 
 /** Finds the fields that most GET routes change, such as a request log, so that they can be ignored. `reads` has each GET route's changed fields. */
 export function findFieldsWrittenByGets(reads: readonly (readonly string[])[]): string[] {
-  return [...groupBy(reads.flat(), String)]
+  return [...Map.groupBy(reads.flat(), String)]
     .filter(([, same]) => same.length >= Math.max(2, reads.length / 2))
     .map(([field]) => field);
 }

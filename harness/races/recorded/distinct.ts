@@ -1,5 +1,4 @@
 // Deduplicates the requests recorded from the user's tests: one is kept for each combination of route, result and SQL statements.
-import { getOrCompute } from "../../core/remembered.ts";
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
@@ -97,7 +96,7 @@ export class DistinctRequests {
     // Mark these write statements as seen only if they changed data. Otherwise a later request in which they do would be dropped as a duplicate.
     if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
-      getOrCompute(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
+      this.shapes.getOrInsertComputed(toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
     if (status === 0 || (!hasChanged && (isFailed(exchange) || isReadMethod(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
     // Names such as "POST /orders (2)" are stored in users' files. To keep them stable, do not count requests that differ from another only in their SQL.

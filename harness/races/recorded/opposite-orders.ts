@@ -1,6 +1,4 @@
 // Finds two requests to one route that write the same rows in different orders, such as transfers from A to B and from B to A. Only such a pair can deadlock.
-import { groupBy } from "../../core/collections.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { analyzeDataAccess } from "../../service/data/access.ts";
 import { NO_CATALOG } from "../../service/data/outcome.ts";
 import type { ProxiedCommand } from "../../service/host/traffic.ts";
@@ -22,7 +20,7 @@ export class DeadlockPairs {
     const pairCount = this.pairs.filter(([first]) => first.route === route).length;
     if (!body || isFailed(exchange) || pairCount >= MAX_PAIRS_PER_ROUTE) return;
     const values = listWrittenValues(writes);
-    const candidates = getOrCompute(this.candidates, route, () => []);
+    const candidates = this.candidates.getOrInsertComputed(route, () => []);
     const rival = candidates.findLast((earlier) => areReordered(earlier.values, values));
     if (rival) this.pairs.push([rival.exchange, exchange]);
     if (mayWriteSeveralRows(writes)) candidates.push({ exchange, values });
@@ -57,7 +55,7 @@ function areReordered(values: readonly string[], others: readonly string[]): boo
 
 /** Whether several rows of one table were written. A function or a WITH clause may write any number. */
 function mayWriteSeveralRows(writes: readonly ProxiedCommand[]): boolean {
-  const byTable = groupBy(writes, (command) => String(analyzeDataAccess(command, NO_CATALOG).writes));
+  const byTable = Map.groupBy(writes, (command) => String(analyzeDataAccess(command, NO_CATALOG).writes));
   const countRows = ({ sql = "", rowCount = 0 }: ProxiedCommand) =>
     /^\s*(SELECT|WITH|CALL)\b/i.test(sql) ? Number.POSITIVE_INFINITY : rowCount;
   return [...byTable.values()].some((same) => same.reduce((sum, command) => sum + countRows(command), 0) > 1);

@@ -2,7 +2,6 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
-import { getOrCompute } from "../../core/remembered.ts";
 import { registerBodySecrets, registerHeaderSecrets } from "../../core/seen-secrets.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import { analyzeDataAccess, listReadThenWrittenKeys, writesRows } from "../../service/data/access.ts";
@@ -299,12 +298,12 @@ export class Recorder {
 
   private isWrite(command: ProxiedCommand): boolean {
     const read = () => analyzeDataAccess(command, NO_CATALOG).writes.length > 0;
-    return command.sql === undefined ? read() : getOrCompute(this.isWriteByKind, command.plainKind, read);
+    return command.sql === undefined ? read() : this.isWriteByKind.getOrInsertComputed(command.plainKind, read);
   }
 
   private mayWrite(command: ProxiedCommand): boolean {
     const read = () => writesRows(analyzeDataAccess(command, this.catalog));
-    return command.sql !== undefined && getOrCompute(this.mayWriteByKind, command.plainKind, read);
+    return command.sql !== undefined && this.mayWriteByKind.getOrInsertComputed(command.plainKind, read);
   }
 
   private isNew(exchange: HttpExchange, commands: readonly ProxiedCommand[]): boolean {

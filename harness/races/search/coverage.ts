@@ -2,7 +2,6 @@
 
 import { createHash } from "node:crypto";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
-import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SearchResultAggregator } from "../../search/tally.ts";
@@ -147,7 +146,7 @@ export class Coverage {
         isWanted(task) &&
         !this.findReason(task.profiler, task.trial.actions),
     );
-    const entries = [...groupBy(own, formatActionNames)].map(([name, tasks]) => {
+    const entries = [...Map.groupBy(own, formatActionNames)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property !== ATOMIC);
       const counted = withoutHeartbeats(pauses.length > 0 ? pauses : tasks);
       const countIn = (set: Set<SearchTask>) => counted.filter((task) => set.has(task)).length;
@@ -170,7 +169,7 @@ export class Coverage {
     if (Object.keys(jobs).length > 0)
       tally.addSupport(IDEMPOTENT, { claim: "scenario: idempotent", evidence: { jobs } });
     for (const [{ outline }, reasons] of this.reasons)
-      for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
+      for (const [reason, same] of outline.recorded ? [] : Map.groupBy([...reasons], ([, text]) => text))
         tally.markUntested(
           outline.isJob
             ? outline.isJobPair

@@ -1,7 +1,6 @@
 // Measures a scenario without faults: what the service does while idle, which commands each action sends, and the results of sequential runs.
 
 import { isTelemetryHost } from "../../core/host-names.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import {
@@ -375,7 +374,7 @@ export class Profiler {
     const { warm } = this.runner;
     await warm?.prepare(this.outline.name);
     const key = JSON.stringify([warm?.generation, mode, actions, probe]);
-    const known = getOrCompute(this.baselines, key, (): Outcome[] => []);
+    const known = this.baselines.getOrInsertComputed(key, (): Outcome[] => []);
     const wanted = count === "one more" ? Math.max(2, known.length + 1) : count;
     if (known.length >= wanted) return known;
     while (known.length < wanted)

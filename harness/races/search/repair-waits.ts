@@ -1,6 +1,5 @@
 // A request that a fault left half-done is a bug only if the service does not repair it in time. Waiting for that is slow, so such waits run last and are shared.
 
-import { groupBy } from "../../core/collections.ts";
 import { analyzeDataAccess } from "../../service/data/access.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS } from "../../service/scenario/testbed.ts";
 import { formatActionNames } from "./coverage.ts";
@@ -39,7 +38,7 @@ export class RepairWaitQueue {
     const sharing = this.postponed.filter(({ canShare }) => canShare).map(({ task }) => task);
     this.postponed = [];
     // Take only one test case per action, because once it is reported as a bug, the action's other test cases are skipped.
-    const batch = [...groupBy(sharing, formatActionNames).values()].flatMap((same) => same.slice(0, 1));
+    const batch = [...Map.groupBy(sharing, formatActionNames).values()].flatMap((same) => same.slice(0, 1));
     try {
       if (batch.length > 1) await this.waitOnce(batch);
     } catch (error) {

@@ -2,7 +2,6 @@
 
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
-import { groupBy } from "../../core/collections.ts";
 import { faultAppliesTo, groupByOccurrence, type SeenCommand, SHORT_FAULT_MS } from "../../search/strategy.ts";
 import {
   analyzeDataAccess,
@@ -201,7 +200,7 @@ function isSentTo(server: "redis" | "outside" | undefined, { traits = [] }: Comm
 }
 
 export function sampleRepeats<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
-  const kinds = [...groupBy(commands, ({ kind }) => kind).values()];
+  const kinds = [...Map.groupBy(commands, ({ kind }) => kind).values()];
   const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MAX_SAMPLES_OF_REPEATED_COMMAND - 1), same.at(-1)]));
   return commands.filter((command) => kept.has(command));
 }

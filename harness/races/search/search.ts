@@ -4,7 +4,6 @@ import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { describeFault } from "../../contracts/command-fault.ts";
 import { COMMAND_FAULTS, type CommandFaultName } from "../../contracts/search-faults.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { formatShard } from "../../results/shards.ts";
@@ -98,7 +97,7 @@ export class ScenarioSearch {
     // On real processes, a scenario whose setup sends requests needs its own instance of the service, because that setup changes the data.
     const needsOwn = ({ recorded, sharesStart, isJob }: ScenarioOutline) =>
       this.runner.warm && !recorded && !sharesStart && !isJob;
-    const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
+    const groups = Map.groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     const { warm } = this.runner;
     if (warm && this.options.isTimeGiven) warm.timeLimitMs = this.options.timeMs;
     try {

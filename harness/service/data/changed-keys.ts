@@ -1,7 +1,6 @@
 // Reads the Redis keys that a request changed, in the same format as table rows, so that both can be compared in the same way.
 
 import type { Redis } from "ioredis";
-import { groupBy } from "../../core/collections.ts";
 import { registerDataSecrets } from "../../core/seen-secrets.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { shareAnyResource, toKeyId } from "./access.ts";
@@ -24,7 +23,7 @@ export async function readChangedKeys(
     return shareAnyResource([toKeyId(String(copy.key))], subjects) ? copy : [];
   });
   const tables: Tables = {};
-  for (const [db, copies] of groupBy(changed, ({ db }) => db)) {
+  for (const [db, copies] of Map.groupBy(changed, ({ db }) => db)) {
     await redis.select(db);
     const rows = await Promise.all(
       copies.map(async ({ key }) => ({ key: String(key), value: registerDataSecrets(await readValue(redis, key)) })),

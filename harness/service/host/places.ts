@@ -5,7 +5,6 @@ import type { Socket } from "node:net";
 import { resolve } from "node:path";
 import { unescape as decodeLeniently } from "node:querystring";
 import { createInterface } from "node:readline";
-import { groupBy } from "../../core/collections.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
 import type { CommandSourceLine, QueueTimer } from "./preload/settings.ts";
@@ -54,7 +53,7 @@ export class SourceLineFinder {
     await this.begin();
     await work().finally(() => Object.assign(this, { isCollecting: false }));
     const lines = new Map<string, string>();
-    for (const [kind, same] of groupBy(await this.ask("finish"), ({ kind }) => kind)) {
+    for (const [kind, same] of Map.groupBy(await this.ask("finish"), ({ kind }) => kind)) {
       const [place, other] = new Set(same.flatMap(({ place }) => (place && !findPackageOfFile(place) ? place : [])));
       if (place && !other) lines.set(kind, place);
     }

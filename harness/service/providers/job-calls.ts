@@ -1,5 +1,4 @@
 // Finds the part of a job's outside calls that names the job, so that timed trials can count them without an effect option.
-import { groupBy } from "../../core/collections.ts";
 import type { SeenEffect } from "../effects.ts";
 import { quotable } from "../shell.ts";
 import { formatRoute, readContent } from "./calls.ts";
@@ -25,7 +24,7 @@ export function findJobIdPlace(
   calls: readonly OutsideEffect[],
   jobs: readonly (readonly string[])[],
 ): string | undefined {
-  const byPlace = [...groupBy(calls.flatMap(listIds), ([place]) => place)];
+  const byPlace = [...Map.groupBy(calls.flatMap(listIds), ([place]) => place)];
   const namesEachJob = (ids: readonly string[]) =>
     ids.length === jobs.length && jobs.every((names) => ids.some((id) => names.includes(id)));
   return jobs.length > 1 ? byPlace.findLast(([, found]) => namesEachJob(found.map(([, id]) => id)))?.[0] : undefined;

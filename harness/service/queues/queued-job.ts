@@ -1,6 +1,5 @@
 // Captures a queued job as the Redis keys and table rows that its producer wrote, so that it can be enqueued again without knowing the queue library.
 
-import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "../data/data.ts";
 import type { JournaledDatabase, JournalRow, RowVersion } from "../data/journaled-database.ts";
@@ -78,7 +77,7 @@ export class QueuedJob {
       const changed = (await database.listJournal()).filter(
         (row) => !before.rows.has(toRowKey(row)) && !isHousekeepingRow(JSON.parse(row.json)),
       );
-      return [...groupBy(changed, ({ table }) => table).values()].map((rows) => ({
+      return [...Map.groupBy(changed, ({ table }) => table).values()].map((rows) => ({
         name: database.prefix + rows[0]!.name,
         database,
         rows,

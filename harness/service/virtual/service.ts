@@ -3,7 +3,6 @@ import { dirname, join } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
 import { listRedisDatabases } from "../../sandbox/servers/addresses.ts";
 import { findUserServerAddresses, redirectAddressesToTestServers } from "../../sandbox/servers/own-servers.ts";
@@ -285,7 +284,10 @@ export class Service {
     const [words, variables] = [command.map(fill), { ...given, ...more }];
     const read = () =>
       withRealFileSystem(() => readNodeCommand(words, dirname(from), this.redirectRedis(words, variables)));
-    const { file, args, preloads, env, cwd } = getOrCompute(commands, JSON.stringify([words, variables, from]), read);
+    const { file, args, preloads, env, cwd } = commands.getOrInsertComputed(
+      JSON.stringify([words, variables, from]),
+      read,
+    );
     spawn(
       scene,
       file,

@@ -1,7 +1,6 @@
 // Selects the few timeline entries that a report shows for a violation. Each entry is scored by its kind, its distance from a fault,
 // and whether it touches the keys or the job involved. Idle polling and repeated lines are dropped.
 
-import { groupBy } from "../../core/collections.ts";
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { isWrite as isRedisWrite } from "../../redis/commands.ts";
@@ -118,7 +117,7 @@ const isForeignFrame = ({ kind, text }: RecordedTimelineEntry): boolean =>
 
 /** Groups similar entries by process, and returns those beyond the first `most` of each group. */
 function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): RecordedTimelineEntry[] {
-  return [...groupBy(entries, (entry) => `${entry.process} ${shapeOf(entry)}`).values()].flatMap((same) =>
+  return [...Map.groupBy(entries, (entry) => `${entry.process} ${shapeOf(entry)}`).values()].flatMap((same) =>
     same.slice(most),
   );
 }
@@ -143,7 +142,7 @@ function classifyByJob(
   const toPattern = (word: string) =>
     /^\d+$/.test(word)
       ? String.raw`(?<=[-:/_("'])${word}(?![\w.])|(?<= )${word}$`
-      : String.raw`(?<![\w])${word.replace(/[^\w]/g, "\\$&")}(?![\w])`;
+      : String.raw`(?<![\w])${RegExp.escape(word)}(?![\w])`;
   const [own, other] = [jobs.own, jobs.others].map((words) => new RegExp(words.map(toPattern).join("|") || "(?!)"));
   for (const entry of entries) {
     if (entry.kind !== "command" && entry.kind !== "reply" && entry.kind !== "output") continue;

@@ -8,7 +8,6 @@ import {
   type OrdinaryEvent,
 } from "../../contracts/command-fault.ts";
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
-import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
 import { listHeldSteps } from "../../search/held-steps.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
@@ -137,10 +136,10 @@ export class FollowUps {
   ): CommandFault[] {
     // Group the variants of a fault that differ only in duration. Only the first of each group is used.
     const variants = [
-      ...groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
+      ...Map.groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
     ];
     const fitting = commands.filter((command) => variants.some(([variant]) => faultAppliesTo(variant!, command)));
-    const kinds = [...groupBy(fitting, ({ kind }) => kind).values()].slice(0, MAX_KINDS);
+    const kinds = [...Map.groupBy(fitting, ({ kind }) => kind).values()].slice(0, MAX_KINDS);
     return kinds.flatMap((same) => {
       const command = same[Math.floor(share * same.length)]!;
       return variants.flatMap(([variant]) =>

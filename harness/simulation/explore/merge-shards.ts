@@ -1,4 +1,3 @@
-import { groupBy } from "../../core/collections.ts";
 import { formatShard } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { sumSchedulesByFaults } from "../../results/simulation-suite.ts";
@@ -64,7 +63,7 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
 }
 
 const dropRepeats = <Item>(items: readonly Item[], name: (item: Item) => string): Item[] =>
-  [...groupBy(items, name).values()].map((same) => same[0]!);
+  [...Map.groupBy(items, name).values()].map((same) => same[0]!);
 
 /**
  * Merges the shards' property results. A property that one shard could not test stays untested, even if it passed in the others. If

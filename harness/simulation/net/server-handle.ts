@@ -1,5 +1,4 @@
 import { AsyncResource } from "node:async_hooks";
-import { getOrCompute } from "../../core/remembered.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
 import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
@@ -31,7 +30,7 @@ export class ServerHandle extends Handle implements Listener {
     this.network = network;
     this.address = address;
     if (port === -1) {
-      this.port = getOrCompute(network.portsOfPaths, address, () => network.freePort());
+      this.port = network.portsOfPaths.getOrInsertComputed(address, () => network.freePort());
       return;
     }
     this.port = port || network.freePort();
@@ -42,7 +41,7 @@ export class ServerHandle extends Handle implements Listener {
   }
 
   listen(): number {
-    const servers = getOrCompute(listeningIn, this.process, () => new Set());
+    const servers = listeningIn.getOrInsertComputed(this.process, () => new Set());
     if ([...servers].some((other) => this.collidesWith(other))) return findErrno("EADDRINUSE");
     servers.add(this);
     this.freePort = this.network.listen(this.port, this);

@@ -1,7 +1,6 @@
 // Runs in the parent process, and starts a PostgreSQL server for each simulation child process, which cannot spawn processes itself.
 
 import { HarnessError } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { type PostgresRuntime, preparePostgresRuntime } from "../../postgres/data-folder.ts";
 import { findPostgres } from "../../postgres/find.ts";
@@ -29,12 +28,12 @@ const prepared = new WeakMap<Supervisor, Map<string, Promise<Prepared>>>();
 /** Wraps a simulation child process, so that it gets a private PostgreSQL server on demand. The server stops when the child ends. */
 export function withPostgres(child: Child, simulation: SimulationRef, owner: ProcessOwner): Child {
   const { supervisor } = owner;
-  const ofRun = getOrCompute(prepared, supervisor, () => new Map());
+  const ofRun = prepared.getOrInsertComputed(supervisor, () => new Map());
   const key = `${simulation.file}#${simulation.member}`;
   let [server, isEnded]: [PostgresServer | undefined, boolean] = [undefined, false];
   let connected: Promise<void> | undefined;
   const connect = async () => {
-    const preparing = getOrCompute(ofRun, key, () => prepare(child, simulation, owner));
+    const preparing = ofRun.getOrInsertComputed(key, () => prepare(child, simulation, owner));
     const { programs, data } = await preparing.catch((error: unknown) => {
       ofRun.delete(key);
       throw error;

@@ -12,7 +12,6 @@ import type { Jiti, TransformOptions } from "jiti";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { readModuleSource } from "../../core/text-file.ts";
 import { disableMaintenanceNotices } from "../node/redis-clients.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
@@ -165,7 +164,10 @@ const requiring = new Map<string, boolean>();
 
 /** Whether tsc compiles this file's imports to `require` calls, which resolve to a package's CommonJS build. */
 const importsByRequire = (file: string): boolean =>
-  getOrCompute(requiring, file, () => TYPESCRIPT.test(file) && withRealFileSystem(() => findEmit(file).isCommonJs));
+  requiring.getOrInsertComputed(
+    file,
+    () => TYPESCRIPT.test(file) && withRealFileSystem(() => findEmit(file).isCommonJs),
+  );
 
 /** Matches a dynamic `import(…)` call, but not a method named `import`. */
 const DYNAMIC_IMPORT = /(?<![\w$.#])import\((?![^()]*\)\s*\{)/g;
@@ -195,14 +197,14 @@ function namespaceOf(exports: unknown, importer: string): unknown {
   if (Object(exports) !== exports) return { __esModule: true, default: exports };
   const object = exports as Record<PropertyKey, unknown>;
   if (object[Symbol.toStringTag] === "Module" && !("default" in object))
-    return object.__esModule ? object : getOrCompute(namespaces, object, () => markAsEsModule(object));
+    return object.__esModule ? object : namespaces.getOrInsertComputed(object, () => markAsEsModule(object));
   if (
     object.__esModule &&
     "default" in object &&
     (TYPESCRIPT.test(importer) || object[Symbol.toStringTag] === "Module")
   )
     return object;
-  return getOrCompute(namespaces, object, () => {
+  return namespaces.getOrInsertComputed(object, () => {
     const own: Record<PropertyKey, unknown> = { __esModule: true, default: exports };
     return new Proxy(
       {},
@@ -247,7 +249,7 @@ export function preload(files: readonly string[]): void {
   for (const file of files) {
     try {
       if (SLOW_TO_LOAD.test(file)) nodeRequire(file);
-      else getOrCompute(compiled.forImport, file, () => compile(file, true));
+      else compiled.forImport.getOrInsertComputed(file, () => compile(file, true));
     } catch {
       // Ignore preload errors. The program gets the same error later if it imports the file.
     }
@@ -262,7 +264,7 @@ let findProcess = (): object | undefined => process;
 function registerMain(loader: Loader, host: LoaderHost): void {
   findProcess = host.findProcess ?? findProcess;
   const owner = findProcess();
-  if (owner) getOrCompute(mainLoaders, owner, () => loader);
+  if (owner) mainLoaders.getOrInsertComputed(owner, () => loader);
 }
 
 const viewAsObject = (map: Map<string, unknown>): object =>
@@ -413,8 +415,8 @@ export class Loader {
   private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
     const rewrite = this.host.findRewrite?.(file);
     const unchanged = isAsync ? compiled.forImport : compiled.forRequire;
-    const cache = rewrite ? getOrCompute(rewritten, rewrite, () => new Map<string, Compiled>()) : unchanged;
-    const { evaluate, isEsm } = getOrCompute(cache, file, () => {
+    const cache = rewrite ? rewritten.getOrInsertComputed(rewrite, () => new Map<string, Compiled>()) : unchanged;
+    const { evaluate, isEsm } = cache.getOrInsertComputed(file, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
       return this.host.outside(() => withRealFileSystem(() => compile(file, isAsync, rewrite)));
     });
@@ -432,7 +434,7 @@ export class Loader {
       loaded: false,
       parent,
       children: [],
-      paths: getOrCompute(searchPaths, path, () => createRequire(file).resolve.paths("package")),
+      paths: searchPaths.getOrInsertComputed(path, () => createRequire(file).resolve.paths("package")),
       isEsm,
       isLasting,
     } as unknown as LoadedModule;

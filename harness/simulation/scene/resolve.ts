@@ -7,7 +7,6 @@ import { createJiti } from "jiti";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { findConfig, listAliasTargets, listMappedTargets } from "./tsconfig.ts";
@@ -28,9 +27,9 @@ const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<s
  * avoids rebuilding the directory's cache key.
  */
 const findResolved = (from: string, way: "import" | "require"): Resolved =>
-  getOrCompute(resolvedInFile[way], from, () => {
+  resolvedInFile[way].getOrInsertComputed(from, () => {
     const config = TYPESCRIPT.test(from) && withRealFileSystem(() => findConfig(from));
-    return getOrCompute(resolvedInFolder, `${way} ${dirname(from)} ${config}`, () => new Map());
+    return resolvedInFolder.getOrInsertComputed(`${way} ${dirname(from)} ${config}`, () => new Map());
   });
 
 /**
@@ -38,7 +37,7 @@ const findResolved = (from: string, way: "import" | "require"): Resolved =>
  * simulations live outside the user's project.
  */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
-  const file = getOrCompute(findResolved(from, way), name, () => {
+  const file = findResolved(from, way).getOrInsertComputed(name, () => {
     for (const parent of /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")]) {
       const found = withRealFileSystem(() => findFile(name, parent, way, from));
       if (found) return found;

@@ -1,5 +1,4 @@
 import { LOOPBACK_HOST, normalizeHostPort } from "../../core/host-names.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
@@ -116,14 +115,14 @@ export class Switchboard {
   /** Picks one of a host's listening processes, round-robin. If that process does not listen on `port`, its first port is used. */
   private pickRoundRobin(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
     const listening = actors.filter(({ ports }) => ports.size > 0);
-    const turn = getOrCompute(this.turns, host, () => 0);
+    const turn = this.turns.getOrInsertComputed(host, () => 0);
     this.turns.set(host, turn + 1);
     const ports = listening[turn % listening.length]?.ports;
     return ports && (ports.get(port) ?? ports.values().next().value);
   }
 
   private toRedis(client: ByteConnection, actor: Actor | undefined, server: number, address: string): ByteConnection {
-    const first = server === 0 ? getOrCompute(this.firstAddresses, actor, () => address) : address;
+    const first = server === 0 ? this.firstAddresses.getOrInsertComputed(actor, () => address) : address;
     if (first !== address && !this.joinsAddresses) this.escaped(undeclared(actor, first, address));
     if (actor) actor.hasReachedRedis = true;
     const from = actor?.isSpared === false ? actor.number : 0;

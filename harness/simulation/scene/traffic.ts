@@ -1,6 +1,5 @@
 import { type CommandFault, type CommandPlace, effectOf, writeFault } from "../../contracts/command-fault.ts";
 import type { CommandTrait } from "../../contracts/search-faults.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretPatterns } from "../../core/secrets.ts";
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Batch } from "../../postgres/batches.ts";
@@ -186,7 +185,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
     // A repeated fault is listed once, with the number of times that it has struck.
     const { times: _, ...once } = fault;
-    const strikes = getOrCompute(this.strikes, fault, () => ({ index: this.struck.length, times: 0 }));
+    const strikes = this.strikes.getOrInsertComputed(fault, () => ({ index: this.struck.length, times: 0 }));
     strikes.times += 1;
     this.struck[strikes.index] = strikes.times > 1 ? { ...fault, times: strikes.times } : once;
     this.struckAtMs[strikes.index] ??= this.options.nowMs();
@@ -270,7 +269,7 @@ const knownTraits = new Map<string, CommandTrait[]>();
  */
 function findTraits(name: string, subcommand: string | undefined, inner: string, hasReplicas: boolean): CommandTrait[] {
   const writes = isWrite(name, subcommand);
-  return getOrCompute(knownTraits, `${name}${writes}${inner}${hasReplicas}`, () => {
+  return knownTraits.getOrInsertComputed(`${name}${writes}${inner}${hasReplicas}`, () => {
     const names = `${name}${inner}`.toLowerCase().split(/[ ,]+/);
     const has = (flag: "write" | "denyoom") => names.some((one) => commandHasFlag(one, flag));
     const hasWrite = writes || has("write") || names.slice(1).some((one) => isWrite(one));

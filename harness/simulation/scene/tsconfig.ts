@@ -3,7 +3,6 @@ import { dirname, join, resolve } from "node:path";
 import { createFilesMatcher, createPathsMatcher, findTsconfig, parseTsconfig } from "get-tsconfig";
 import { z } from "zod";
 import { messageOf, UsageError } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { findPackageVersion } from "./workspace-sources.ts";
@@ -38,9 +37,9 @@ interface Project {
 
 /** The nearest tsconfig.json, or the one among its `references` that includes the file. */
 export function findConfig(file: string): string | undefined {
-  const projects = getOrCompute(projectsByFolder, dirname(file), () => {
+  const projects = projectsByFolder.getOrInsertComputed(dirname(file), () => {
     const nearest = findTsconfig(dirname(file));
-    return nearest === undefined ? [] : getOrCompute(projectsByConfig, nearest, () => listProjects(nearest));
+    return nearest === undefined ? [] : projectsByConfig.getOrInsertComputed(nearest, () => listProjects(nearest));
   });
   return (projects.find(({ includes }) => includes(file)) ?? projects[0])?.path;
 }
@@ -69,7 +68,7 @@ function listProjects(root: string): Project[] {
 
 /** The major version of the project's TypeScript, or NaN if it is not installed. */
 const findTypeScriptVersion = (file: string): number =>
-  getOrCompute(versionsByFolder, dirname(file), () =>
+  versionsByFolder.getOrInsertComputed(dirname(file), () =>
     Number.parseInt(findPackageVersion("typescript", file) ?? "", 10),
   );
 
@@ -122,14 +121,14 @@ export function listMappedTargets(name: string, from: string): string[] {
 function matchAlias(name: string, path: string | undefined): string[] {
   if (path === undefined) return [];
   return (
-    getOrCompute(matchers, path, () => tryOr(() => createPathsMatcher({ path, config: parseTsconfig(path) }), null))?.(
-      name,
-    ) ?? []
+    matchers.getOrInsertComputed(path, () =>
+      tryOr(() => createPathsMatcher({ path, config: parseTsconfig(path) }), null),
+    )?.(name) ?? []
   );
 }
 
 function isInEsmPackage(folder: string): boolean {
-  return getOrCompute(esmByFolder, folder, () => {
+  return esmByFolder.getOrInsertComputed(folder, () => {
     const path = join(folder, "package.json");
     if (existsSync(path)) return packageSchema.parse(parseJson(readTextFile(path))).type === "module";
     return dirname(folder) !== folder && isInEsmPackage(dirname(folder));
@@ -137,7 +136,7 @@ function isInEsmPackage(folder: string): boolean {
 }
 
 const findOptions = (path: string | undefined): CompilerOptions =>
-  path === undefined ? {} : getOrCompute(optionsByConfig, path, () => readOptions(path));
+  path === undefined ? {} : optionsByConfig.getOrInsertComputed(path, () => readOptions(path));
 
 function readOptions(path: string): CompilerOptions {
   try {

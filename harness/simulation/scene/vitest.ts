@@ -1,7 +1,6 @@
 import { createRequire } from "node:module";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { findUserSourceLocation } from "../../search/properties.ts";
 import { callerOf } from "../../traffic/places/caller.ts";
 import type { LoaderHost } from "./loader.ts";
@@ -22,7 +21,7 @@ export function watchedVitest(
   wantsPlace: () => boolean,
   called: (place: string) => void,
 ): object {
-  return getOrCompute(loaded, resolveFile("vitest", from), (file) => {
+  return loaded.getOrInsertComputed(resolveFile("vitest", from), (file) => {
     const vitest = host.outside(() => withRealFileSystem(() => createRequire(from)(file))) as { expect: Expect };
     const apply = (target: Expect, _: unknown, args: unknown[]) => {
       const place = wantsPlace() && findUserSourceLocation(callerOf(apply).stack);

@@ -1,6 +1,5 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
-import { getOrCompute } from "../../core/remembered.ts";
 import { captureDeepStack } from "../../traffic/places/caller.ts";
 import { findUserCodeLocation, isHoldfastFile } from "../../traffic/places/places.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
@@ -97,7 +96,7 @@ export class EventCounter {
     if (caught?.process === process && --caught.eventsLeft === 0) this.report();
     if (caught) return;
     const { nowMs } = time;
-    const bucket = getOrCompute(this.buckets, process, () => ({ level: 0, atMs: nowMs }));
+    const bucket = this.buckets.getOrInsertComputed(process, () => ({ level: 0, atMs: nowMs }));
     bucket.level = Math.max(0, bucket.level - ((nowMs - bucket.atMs) * budget.eventsPerSecond) / 1_000) + 1;
     bucket.atMs = nowMs;
     if (bucket.level <= budget.events) return;

@@ -1,5 +1,4 @@
 import perfHooks, { type PerformanceEntry } from "node:perf_hooks";
-import { getOrCompute } from "../../core/remembered.ts";
 import { replace } from "../node/escapes.ts";
 import { makeHrtime } from "../node/replace-globals.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
@@ -78,7 +77,8 @@ function simulateIntl(): void {
 const ENTRIES = Symbol("performance entries");
 
 /** The current simulated process's performance marks and measures. Node's own list is shared by the thread, so it is kept empty. */
-const entries = () => getOrCompute(currentProgram()?.globals ?? new Map(), ENTRIES, () => []) as PerformanceEntry[];
+const entries = () =>
+  (currentProgram()?.globals ?? new Map()).getOrInsertComputed(ENTRIES, () => []) as PerformanceEntry[];
 
 interface Span {
   start?: string | number | undefined;
@@ -130,7 +130,7 @@ function simulateMarks(): void {
 /** Puts `Event.timeStamp` on virtual time. Events that Node creates internally are stamped when the property is first read. */
 function simulateEventTimes(): void {
   const timesMs = new WeakMap<object, number>();
-  const stamp = (event: object) => getOrCompute(timesMs, event, () => performance.now());
+  const stamp = (event: object) => timesMs.getOrInsertComputed(event, () => performance.now());
   Object.defineProperty(Event.prototype, "timeStamp", {
     get() {
       return stamp(this);

@@ -1,7 +1,6 @@
 import http from "node:http";
 import https from "node:https";
 import net, { type Socket } from "node:net";
-import { getOrCompute } from "../../core/remembered.ts";
 import { findHandle } from "../net/sockets.ts";
 import { replace } from "../node/escapes.ts";
 import { DISPATCHERS } from "./dispatchers.ts";
@@ -52,7 +51,7 @@ function simulateAgents(): void {
     Object.defineProperty(module, "globalAgent", {
       get() {
         const program = currentProgram();
-        return program ? getOrCompute(program.globals, key, create) : ofThread;
+        return program ? program.globals.getOrInsertComputed(key, create) : ofThread;
       },
       set: (agent) => currentProgram()?.globals.set(key, agent),
     });

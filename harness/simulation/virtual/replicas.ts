@@ -1,4 +1,3 @@
-import { getOrCompute } from "../../core/remembered.ts";
 import { ReplicatingNode } from "../servers/replication.ts";
 import type { VirtualStage } from "./stage.ts";
 
@@ -6,6 +5,6 @@ import type { VirtualStage } from "./stage.ts";
 export function addReplicas({ layout, servers, replicating, injector }: VirtualStage): void {
   const ports = injector?.ports ?? servers.map(({ port }) => port);
   const join = (index: number, primary?: ReplicatingNode) =>
-    getOrCompute(replicating, index, () => new ReplicatingNode(servers[index]!, ports[index]!, primary));
+    replicating.getOrInsertComputed(index, () => new ReplicatingNode(servers[index]!, ports[index]!, primary));
   for (const [index, { primary }] of layout.servers.entries()) if (primary !== undefined) join(index, join(primary));
 }

@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
-import { groupBy } from "../../core/collections.ts";
 import { redactSourceLine } from "../../core/source-secrets.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
 import { parseSourceLocation, readLines } from "./places.ts";
@@ -39,7 +38,7 @@ export const annotateCallSite = ({ place, caller }: CallLocation, note: string, 
 
 /** Quotes the source lines around each location, with secrets redacted. */
 export function quoteSource(mentions: readonly SourceAnnotation[], cwd: string): SourceExcerpt[] {
-  return [...groupBy(mentions, ({ place }) => place)].flatMap(([place, own]) => {
+  return [...Map.groupBy(mentions, ({ place }) => place)].flatMap(([place, own]) => {
     if (place === undefined) return [];
     const { file, line } = parseSourceLocation(place);
     const all = readLines(file);

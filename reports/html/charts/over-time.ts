@@ -1,5 +1,4 @@
 import { line } from "d3-shape";
-import { groupBy } from "../../../harness/core/collections.ts";
 import type { ArmResult, FaultRecord, JobCounts, SeriesPoint } from "../../../harness/results/lock-schema.ts";
 import { formatDuration, formatFaultTargets, formatMs, formatNumber, MISSING_VALUE_DASH } from "../../format.ts";
 import { html, type Markup, sanitizeName, truncateChartLabel, validatedSvgPathData } from "../markup.ts";
@@ -288,7 +287,7 @@ export function chooseStepMs(arm: TimeSeries, most: number): number {
  * values, and the highest of the other quantiles, so that nothing looks better than it was.
  */
 export function binTimeSeries(arm: TimeSeries, stepMs: number): Binned {
-  const groups = groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);
+  const groups = Map.groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);
   return { points: [...groups.values()].map((group) => merge(group, stepMs)), stepMs };
 }
 

@@ -42,10 +42,10 @@ export const convergeDevices: Benchmark = {
     const measureMs = async (crdt: string) => (await harness("--crdt", crdt, ...limits)).crdts[0]!.elapsedMs;
     const rounds: number[][] = [];
     while (rounds.length < sized(3, 1)) rounds.push([await measureMs(YJS_DEVICES), await measureMs(YJS_APPLICATION)]);
-    const [devicesMs = 0, sharedMs = 0] = [0, 1].map((side) => median(rounds.map((round) => round[side]!)));
-    const [measured, peer] = [`${Math.round(devicesMs)} ms`, `shared modules ${Math.round(sharedMs)} ms`];
+    const [devicesMs = 0, modulesMs = 0] = [0, 1].map((side) => median(rounds.map((round) => round[side]!)));
+    const [measured, peer] = [`${Math.round(devicesMs)} ms`, `only modules ${Math.round(modulesMs)} ms`];
     return [
-      { name: "a board on Yjs with devices", measured, peer, ratio: devicesMs / sharedMs, goal: { atMost: 2 } },
+      { name: "a board on Yjs with devices", measured, peer, ratio: devicesMs / modulesMs, goal: { atMost: 2 } },
       await measureEvents("devices with Yjs", YJS_DEVICES, 1_500, 0.85),
       await measureEvents("devices with fetch", "./examples/sync-push-pull/replicas.js(fixed=true)", 600, 0.85),
       await measureEvents("devices with a WebSocket", "./examples/sync-websocket/replicas.js(fixed=true)", 600, 0.85),

@@ -2,7 +2,6 @@
 
 import { dirname, resolve } from "node:path";
 import { expandSecretPlaceholders } from "../../../core/config/secret-variables.ts";
-import { getOrCompute } from "../../../core/remembered.ts";
 import { chooseStartMs } from "../../../jobs/virtual/tick-faults.ts";
 import { runVirtualTrial } from "../../../jobs/virtual/trial.ts";
 import { runScenarioTrial } from "../../../races/virtual/run-trial.ts";
@@ -20,7 +19,7 @@ function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; m
   const { cwd = ".", ...options } = Object(given);
   const folder = resolve(dirname(place.file), String(cwd));
   const read = () => parseServiceOptions(expandSecretPlaceholders(options), folder, { isVirtual: true });
-  return { ...getOrCompute(services, JSON.stringify(given), read), folder };
+  return { ...services.getOrInsertComputed(JSON.stringify(given), read), folder };
 }
 
 /** For a cron job, starts the virtual clock shortly before the job is due. */

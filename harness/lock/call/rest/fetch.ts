@@ -3,7 +3,6 @@
 // which retries if `fetch` rejects, but not after an error response.
 
 import { Redis } from "ioredis";
-import { getOrCompute } from "../../../core/remembered.ts";
 import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
 import { type RedisRestCall, readRedisRestCall, writeRestResponse } from "./protocol.ts";
 import { toRedisScriptCommand } from "./scripts.ts";
@@ -30,14 +29,12 @@ export function emulateRedisRestApi(findProcess: () => object | undefined): () =
 
     const signal = init?.signal ?? request?.signal;
     signal?.throwIfAborted();
-    const idle = getOrCompute(
-      getOrCompute(idleByProcess, owner, () => new Map<string, Redis[]>()),
-      url.host,
-      () => [],
-    );
+    const idle = idleByProcess
+      .getOrInsertComputed(owner, () => new Map<string, Redis[]>())
+      .getOrInsertComputed(url.host, () => []);
     const redis = takeIdle(idle) ?? connect(url);
     if (call.kind === "subscription") return await asRequest(redis, signal, subscribe(redis, call, signal));
-    const digests = getOrCompute(digestsByProcess, owner, () => new Map<string, string>());
+    const digests = digestsByProcess.getOrInsertComputed(owner, () => new Map<string, string>());
     const commands = call.commands.map((command) => toRedisScriptCommand(command, digests));
     const reply = await asRequest(redis, signal, send(redis, { ...call, commands }));
     // Unref the idle Redis connection, because the idle HTTP connection that it emulates would not keep the process alive.
