@@ -13,6 +13,7 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
+import { renameFaultsOfResult } from "../results/migrate/fault-names.ts";
 import { migrateResult } from "../results/migrate/result.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
@@ -197,7 +198,7 @@ export function resultOf<Kind extends Result["kind"]>(
   }
   // Return the same object and not the parsed copy, because `runFolder` finds the folder by the object.
   try {
-    resultSchema.parse(received);
+    resultSchema.parse(renameFaultsOfResult(received));
   } catch (error) {
     throw new UsageError(`${judge} expects a result of ${makers}, but this one is incomplete: ${messageOf(error)}.`, {
       code: "BAD_RESULT",

@@ -3,14 +3,14 @@ import { readdirSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { resultSchema } from "../../../harness/results/result-schema.ts";
+import { parseResult } from "../../../harness/results/result-schema.ts";
 import { listDefects } from "../../../reports/defects/list.ts";
 import { terminalWidthOf } from "../../../reports/terminal/text.ts";
 import { reported } from "../../fixtures/results/context.ts";
 
 const folder = resolve("test/fixtures/screens");
 const names = readdirSync(folder).flatMap((file) => /^.*(?=\.json\.gz$)/.exec(file) ?? []);
-const load = (name) => resultSchema.parse(JSON.parse(gunzipSync(readFileSync(`${folder}/${name}.json.gz`)).toString()));
+const load = (name) => parseResult(gunzipSync(readFileSync(`${folder}/${name}.json.gz`)).toString(), name);
 
 describe.each(names)("the report of the stored example result %s", (name) => {
   const result = load(name);

@@ -33,8 +33,9 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
       planOfSchedule(schedule, subject).rounds[0].faults.map((fault) => fault.name),
     );
     expect(planned).toContain("reset-after-apply");
+    const general = COMMAND_FAULTS.filter((fault) => !SEARCH_FAULTS[fault].needs && !SEARCH_FAULTS[fault].isOptional);
     // redis-failover applies only to a single server, because Redlock's nodes have no replicas.
-    expect(COMMAND_FAULTS.filter((fault) => !SEARCH_FAULTS[fault].needs && !planned.includes(fault))).toEqual(
+    expect(general.filter((fault) => !planned.includes(fault.split("(")[0]))).toEqual(
       name === "redlock" ? ["redis-failover"] : [],
     );
   },
