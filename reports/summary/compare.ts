@@ -157,7 +157,7 @@ function suggestNextStep(result: CompareResult): NextStep | undefined {
   const diff = suggestGitDiff(result);
   const fix = `${trend ? "Find the cause" : "Fix this before you merge"}${diff ? ` (see \`${diff}\`)` : ""}.`;
   if (acceptWith === undefined) return { text: fix };
-  return { text: `${fix} If it is intended, accept it by adding this option:`, command: acceptWith };
+  return { text: `${fix} If it is intended, add these thresholds, which are percentages:`, command: acceptWith };
 }
 
 /** Reports the noisiest metric of a calibration. */

@@ -2,7 +2,7 @@
 // benchmarks. Each later part is one round, which is judged and stored when it ends.
 import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { formatDuration, formatRunFolderPath, plural } from "../../../reports/format.ts";
+import { formatDuration, formatNumber, formatRunFolderPath, plural } from "../../../reports/format.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { collectGarbage } from "../../core/garbage.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
@@ -96,7 +96,7 @@ class LongRealRun {
     const update: CommandIo["progress"]["update"] = (state) =>
       io.progress.update({
         ...state,
-        phase: `round 1 of ${parts.count}, ${state.phase}`,
+        phase: `round 1 of ${formatNumber(parts.count)}, ${state.phase}`,
         done: undefined,
         totalMs: this.totalMs + (state.totalMs ?? 0),
       });
@@ -204,7 +204,7 @@ class LongRealRun {
     const isTimed = request.plan.load.kind === "max";
     this.io.progress.update({
       phase: "running workers",
-      done: `round ${Math.min(totals.done + 1, parts.count)} of ${parts.count}`,
+      done: `round ${formatNumber(Math.min(totals.done + 1, parts.count))} of ${formatNumber(parts.count)}`,
       elapsedMs: performance.now() - this.startedMs,
       totalMs: this.totalMs,
       figures: isTimed ? undefined : describeLiveFigures(request.plan, this.follower.read()),
