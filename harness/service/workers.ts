@@ -223,7 +223,7 @@ function refusal(
       ? "A worker must keep running: if it daemonizes, start it in the foreground."
       : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
         ? "Each worker must listen on its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
-        : "Start the program manually to see whether it works without Holdfast.";
+        : "Check its output. If it needs a file or a server outside the sandbox, add --allow-write or --allow-port.";
   return new UsageError(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,
     { code: "PROGRAM_ENDED" },

@@ -1,6 +1,7 @@
 // The first process of a sandbox. It does a command's work, and leaves the terminal, the reporters and downloads to the process outside.
 import { existsSync, readFileSync } from "node:fs";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
+import { HarnessError } from "../../core/errors.ts";
 import { exportRegisteredSecrets, importRegisteredSecrets, redactSecrets } from "../../core/secrets.ts";
 import { findSystemResourceError } from "../../core/storage-error.ts";
 import { type OutsideTask, outside } from "../../sandbox/current.ts";
@@ -62,7 +63,7 @@ export function serveInSandbox<Task>(work: (task: Task, io: CommandIo) => Promis
     try {
       return await Promise.race([work(task as Task, io), crashed]);
     } catch (error) {
-      throw findSystemResourceError(error) ?? error;
+      throw error instanceof HarnessError ? error : (findSystemResourceError(error) ?? error);
     } finally {
       process.channel?.ref();
       for (const path of missing) if (existsSync(path)) channel.notify("keepFile", path, readFileSync(path, "utf8"));

@@ -20,6 +20,15 @@ describe.each(SYSTEMS)("with %s", (_, chooseSystem) => {
 });
 
 describe("without namespaces", () => {
+  test("a configuration file's refused write is not blamed on the disk", async () => {
+    const config = 'import { writeFileSync } from "node:fs"; writeFileSync("keep.txt", "lost"); export default {};';
+    const cwd = project({ "harness.config.mjs": config, "keep.txt": "kept" });
+    const { exitCode, said } = await harness(["lock", "--print-config"], cwd, forbidNamespaces());
+    expect([exitCode, readFileSync(join(cwd, "keep.txt"), "utf8")]).toEqual([64, "kept"]);
+    expect(said).toContain("--allow-write keep.txt");
+    expect(said).not.toContain("Free some space");
+  });
+
   test("node --run does not start a shell command", async () => {
     const cwd = project({ "package.json": '{"scripts":{"start":"rm upload.pdf && node ."}}', "upload.pdf": "" });
     const { exitCode, said } = await harness([...SERVICE, "node", "--run", "start"], cwd, forbidNamespaces());
