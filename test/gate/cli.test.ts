@@ -350,7 +350,8 @@ test("on an older Node, the command names the version that it needs", async () =
 });
 
 test("the CLI exits quietly with 0 if its stdout pipe is closed early", async () => {
-  const child = spawn(process.execPath, [bin, "lock", "--faults", faults, "--dry-run", "--json", "--duration", "1h"], {
+  const largePlan = ["--duration", "1h", "--rounds", "3"];
+  const child = spawn(process.execPath, [bin, "lock", "--faults", faults, "--dry-run", "--json", ...largePlan], {
     cwd: folder,
     stdio: ["ignore", "pipe", "pipe"],
   });

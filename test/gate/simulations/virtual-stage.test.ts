@@ -854,7 +854,7 @@ describe("a simulation with several Redis servers", () => {
   });
 
   test.each([
-    [writeFault({ name: "replica-lag", ms: 3_000 }), "null 1"],
+    ["partition(target=node:2-node:1, for=3s)", "null 1"],
     ["partition(a=node:1, b=node:3, for=3s)", "1 null"],
     ["latency(target=node:2-node:1, base=500ms, for=3s)", "null 1"],
   ])("delays only the targeted replica for sim.inject(%j), and lets it catch up", async (fault, values) => {
