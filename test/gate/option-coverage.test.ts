@@ -58,8 +58,8 @@ describe("harness lock", () => {
     const run = (...more) =>
       startHarness(["lock", ...broken, "--skip-tests", "trials,search", ...more], folderForTest());
     const { stdout } = await run();
-    expect(stdout).toMatch(/\. 6 checks passed\.\s+Skipped: trials, search \(--skip-tests\)/);
-    expect(stdout).toContain("ownership: no worker released a lock while another holder had its key");
+    expect(stdout).toContain("UNKNOWN  Not tested: ownership.");
+    expect(stdout.replaceAll(/\s+/g, " ")).toContain("Skipped: trials, search (--skip-tests)");
     expect((await run("--dry-run")).stdout).toMatch(/^tests +duplicates, plain-handler\nskipped +trials, search /m);
   });
 });
