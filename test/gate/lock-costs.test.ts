@@ -46,6 +46,6 @@ test("duplicate jobs that were accepted as a known finding fail the run again wh
   expect(await run("250")).toMatchObject({ exitCode: 1, stdout: expect.stringContaining("now affects") });
   expect(await startHarness(["compare", "2750", "250"], cwd)).toMatchObject({
     exitCode: 1,
-    stdout: expect.stringMatching(/Duplicate jobs .* Worse/),
+    stdout: expect.stringMatching(/Duplicate jobs .* worse/),
   });
 });
