@@ -109,7 +109,9 @@ function step(title, name, args) {
   return made;
 }
 
-/** The short form has no artifact of the base branch. A copy of the run under another id lets it try the step anyway. */
+/**
+ * The short form has no artifact of the base branch. A copy of the run under another id lets it try the step anyway.
+ */
 function stubBaseline(folder) {
   const result = resultOf(folder);
   const file = join(out, `stub-${result.kind}.json`);

@@ -45,7 +45,10 @@ const plannedArm = z.object({
   changedDefaults: z.array(changedDefaultSchema).readonly().optional(),
   /** The lease of a lock inside the queue, which the queue decides. Absent: the TTL of the plan. */
   ttlMs: z.number().positive().optional(),
-  /** True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the "already done?" check. */
+  /**
+   * True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the
+   * "already done?" check.
+   */
   look: z.boolean(),
 });
 

@@ -60,8 +60,8 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   restarts?: boolean;
 
   /**
-   * True: this file and its imports load only once, so all replicas share their variables. That is right only if no module keeps a
-   * replica's state. By default, each replica loads its own copy.
+   * True: this file and its imports load only once, so all replicas share their variables. That is right only if no
+   * module keeps a replica's state. By default, each replica loads its own copy.
    */
   sharesModules?: boolean;
 
@@ -69,7 +69,10 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   create(context: AppContext): Awaitable<App>;
   /** What a user can do, by name. */
   actions: Readonly<Record<string, (app: App, pick: Picker) => unknown>>;
-  /** The actions that are meant to change no view, such as a compaction. Any other action without an effect prevents a pass. */
+  /**
+   * The actions that are meant to change no view, such as a compaction. Any other action without an effect prevents a
+   * pass.
+   */
   invisibleActions?: readonly string[];
   /** What a user sees, as plain data. At rest, it must be the same at all replicas. */
   view(app: App): Awaitable<View>;

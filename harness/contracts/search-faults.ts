@@ -29,20 +29,24 @@ export interface SearchFault {
   isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
   effect(variant: { length: string; isBack: boolean; isBefore: boolean; isInside?: boolean }): string;
-  /** The parameters that the search chooses, in the fault language. `ms` names the one that takes the length or the step. */
+  /**
+   * The parameters that the search chooses, in the fault language. `ms` names the one that takes the length or the
+   * step.
+   */
   written: { parameters?: readonly string[]; ms?: string };
   /** True if a fault plan has no fault of this name. */
   isOnlyInSearch?: true;
   /**
-   * The fault as a clause, as in "A job is lost if Redis is out of memory". With it, `harness app --virtual --only-faults` accepts
-   * a fault that has no row in the table of situations.
+   * The fault as a clause, as in "A job is lost if Redis is out of memory". With it, `harness app --virtual
+   * --only-faults` accepts a fault that has no row in the table of situations.
    */
   when?: string;
 }
 
 /**
- * A name here means what it means in a fault plan. A search chooses only the moment and the parameters. A server fault that
- * `AimedFaults` does not implement is injected as a plan would inject it. Add new entries last: the order decides what a seed draws.
+ * A name here means what it means in a fault plan. A search chooses only the moment and the parameters. A server fault
+ * that `AimedFaults` does not implement is injected as a plan would inject it. Add new entries last: the order decides
+ * what a seed draws.
  */
 const table = {
   "worker-kill": {

@@ -20,7 +20,10 @@ export function listUndeclaredAssumptions({ name: arm, evidence = {}, assumption
   return message === "" ? [] : [{ name: "assumptions", arm, state: "not tested", message }];
 }
 
-/** An action that no view shows is either broken, or its data is not compared. Other properties report actions that never ran. */
+/**
+ * An action that no view shows is either broken, or its data is not compared. Other properties report actions that
+ * never ran.
+ */
 function describeInvisibleActions(evidence: NonNullable<ConvergeCrdt["evidence"]>): string[] {
   const [completed, visible] = [Object(evidence.actions), Object(evidence[VISIBLE_ACTIONS])];
   const names = Object.keys(visible).filter((name) => completed[name] && !visible[name]);

@@ -149,8 +149,8 @@ export const MAX_ENV_FILE_BYTES = 10_000_000;
 const AMBIGUOUS_LINE = /^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*([^\s"'`].*[#"'\\].*?|#\S.*?)[ \t\r]*$/gm;
 
 /**
- * The values that other readers would give a file's variables. dotenv ends `KEY=a#b` at the `#`. A shell keeps the whole word, without
- * its quotes, and Docker keeps the whole line.
+ * The values that other readers would give a file's variables. dotenv ends `KEY=a#b` at the `#`. A shell keeps the
+ * whole word, without its quotes, and Docker keeps the whole line.
  */
 function listOtherReadings(path: string): Record<string, string>[] {
   return [...readEnvText(path).matchAll(AMBIGUOUS_LINE)].flatMap(([, name = "", line = ""]) => {

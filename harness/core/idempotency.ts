@@ -1,6 +1,6 @@
 /**
- * Idempotency key headers: the IETF draft's (also Stripe's), then those of PayPal, Mercado Pago, Checkout.com, Chargebee, Azure,
- * Standard Webhooks and Svix.
+ * Idempotency key headers: the IETF draft's (also Stripe's), then those of PayPal, Mercado Pago, Checkout.com,
+ * Chargebee, Azure, Standard Webhooks and Svix.
  */
 const HEADERS = [
   "idempotency-key",

@@ -15,7 +15,10 @@ function passesLuhnCheck(number: string): boolean {
   return weighted.reduce((sum, digit) => sum + digit) % 10 === 0;
 }
 
-/** ISO 13616: with its first four characters moved to the end, and letters as numbers, an IBAN leaves 1 when divided by 97. */
+/**
+ * ISO 13616: with its first four characters moved to the end, and letters as numbers, an IBAN leaves 1 when divided by
+ * 97.
+ */
 function passesIbanCheck(iban: string): boolean {
   const compact = iban.replaceAll(" ", "");
   const digits = [...(compact.slice(4) + compact.slice(0, 4))].map((character) => Number.parseInt(character, 36));

@@ -65,8 +65,8 @@ export function registerBodySecrets(body: unknown): void {
 }
 
 /**
- * Registers the values of columns and fields such as `api_token`, and personal data, for redaction, and returns the data. Stored keys, such as
- * `order_key`, identify rows, so they stay visible.
+ * Registers the values of columns and fields such as `api_token`, and personal data, for redaction, and returns the
+ * data. Stored keys, such as `order_key`, identify rows, so they stay visible.
  */
 export function registerDataSecrets<Data>(data: Data): Data {
   if (typeof data === "string") registerObservedSecrets(findPersonalData(data));

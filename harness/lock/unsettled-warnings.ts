@@ -1,4 +1,5 @@
-// Some warnings describe a command that is unsafe only if it races with another worker. Only the search can force that race.
+// Some warnings describe a command that is unsafe only if it races with another worker. Only the search can force that
+// race.
 import type { Finding } from "../contracts/check.ts";
 import { findingTag } from "../results/causes.ts";
 import type { Property } from "../verdict/property.ts";

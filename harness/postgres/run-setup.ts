@@ -6,7 +6,9 @@ import { runSqlFiles } from "./sql-files.ts";
 
 export type SetupPlace = Omit<CommandOptions, "rewrite"> & Partial<CommandOptions>;
 
-/** Runs a database setup that consists of SQL files and commands. A setup function runs inside the simulation instead. */
+/**
+ * Runs a database setup that consists of SQL files and commands. A setup function runs inside the simulation instead.
+ */
 export async function runSetup(setup: PostgresSetup, place: SetupPlace): Promise<void> {
   const { file, folder, rewrite = (sql: string) => sql } = place;
   if ("steps" in setup) for (const step of setup.steps) await runSetup(step, place);

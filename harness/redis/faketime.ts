@@ -71,8 +71,9 @@ const triedServers = new Set<string>();
 const TRIAL_TIMEOUT_MS = 60_000;
 
 /**
- * Resolves with a function that builds a Redis server's LD_PRELOAD from the path that `prepareFaketime` returned. jemalloc and
- * libfaketime deadlock at start-up, so the list includes another allocator: libc's, or a patched jemalloc if the server needs that.
+ * Resolves with a function that builds a Redis server's LD_PRELOAD from the path that `prepareFaketime` returned.
+ * jemalloc and libfaketime deadlock at start-up, so the list includes another allocator: libc's, or a patched jemalloc
+ * if the server needs that.
  * @throws Error with the reason why this server cannot load libfaketime. So does the function
  */
 export async function preloadInRedis(
@@ -97,7 +98,10 @@ export async function preloadInRedis(
   };
 }
 
-/** Lets a server go through its start-up. It loads modules last, so a missing one ends it. @throws Error if it crashes or hangs before */
+/**
+ * Lets a server go through its start-up. It loads modules last, so a missing one ends it. @throws Error if it crashes
+ * or hangs before
+ */
 async function tryServer(redis: RedisInstallation, preload: string, cwd: string, system: FindSystem): Promise<void> {
   const env = { ...system.env, ...redis.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: preload, FAKETIME: "+60" };
   const args = ["--port", "0", "--unixsocket", "trial.sock", "--save", "", "--loadmodule", "./no-module.so"];

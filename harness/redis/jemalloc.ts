@@ -1,8 +1,8 @@
 // Makes a copy of jemalloc that can start beside libfaketime.
 //
-// jemalloc's start-up calls `clock_gettime` and `pthread_cond_init`. libfaketime replaces both, and allocates memory in them, so the
-// two libraries deadlock. The copy imports other functions of the same symbol versions, which libfaketime leaves alone. jemalloc then
-// sees no time pass, so it may keep freed memory for longer.
+// jemalloc's start-up calls `clock_gettime` and `pthread_cond_init`. libfaketime replaces both, and allocates memory in
+// them, so the two libraries deadlock. The copy imports other functions of the same symbol versions, which libfaketime
+// leaves alone. jemalloc then sees no time pass, so it may keep freed memory for longer.
 
 /** Offsets and sizes in a 64-bit, little-endian ELF file, from elf(5). */
 const FILE_HEADER = { sectionsOffset: 40, sectionCount: 60 };
@@ -35,7 +35,10 @@ function readDynamicSymbols(elf: Buffer): Map<string, ElfSymbol> {
   return symbols;
 }
 
-/** Whether a program calls jemalloc's own functions, as Redis 8 and Valkey do. Those crash on memory from another allocator. */
+/**
+ * Whether a program calls jemalloc's own functions, as Redis 8 and Valkey do. Those crash on memory from another
+ * allocator.
+ */
 export const needsJemalloc = (program: Buffer): boolean =>
   ["mallocx\0", "sdallocx\0"].some((name) => program.includes(name));
 
@@ -49,7 +52,8 @@ export function patchJemalloc(library: Buffer): Buffer {
   );
   const patched = Buffer.from(library);
   if (clock) patched.write("clock_getres\0", clock.nameOffset, "latin1");
-  // jemalloc's condition variables are filled with zeros, which is their initial state. Signalling one that has no waiter does nothing.
+  // jemalloc's condition variables are filled with zeros, which is their initial state. Signalling one that has no
+  // waiter does nothing.
   if (init && signal) patched.writeUInt32LE(library.readUInt32LE(signal.entryOffset), init.entryOffset);
   return patched;
 }

@@ -202,7 +202,9 @@ export const convergeCrdtSchema = z.object({
   writesWaitFor: z.string().optional(),
   /** The faults that were skipped because the data type declares them unsupported, as with `survivesOldBackups: false`. */
   untested: z.array(z.string()).optional(),
-  /** The conditions that a pass would rest on, but that the data type does not declare. Each makes the verdict UNKNOWN. */
+  /**
+   * The conditions that a pass would rest on, but that the data type does not declare. Each makes the verdict UNKNOWN.
+   */
   assumptions: z.array(z.string()).optional(),
   /** The disabled options that would have increased this data type's coverage. */
   switchedOff: z.array(z.enum(["copies", "overlap"])).optional(),
@@ -221,8 +223,8 @@ export const convergeCrdtSchema = z.object({
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
   /**
-   * Only in stored results whose replicas shared their modules: the verdict of a few schedules with separate modules, if it
-   * differed.
+   * Only in stored results whose replicas shared their modules: the verdict of a few schedules with separate modules,
+   * if it differed.
    */
   withSeparateModules: z.enum(["passed", "failed"]).optional(),
   /** For a deliberately broken data type: its defect, and whether the oracles detected it. */

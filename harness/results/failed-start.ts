@@ -1,5 +1,5 @@
-// A test that cannot start leaves no run, so `latest` still names an earlier one. A marker in the results folder records
-// the attempt, so that `harness compare` does not take that earlier run for the code that just failed.
+// A test that cannot start leaves no run, so `latest` still names an earlier one. A marker in the results folder
+// records the attempt, so that `harness compare` does not take that earlier run for the code that just failed.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { tryOr } from "../core/try-or.ts";

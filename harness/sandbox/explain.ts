@@ -17,7 +17,10 @@ const WRITE_ERROR = /read-only file system|value too large for defined data type
 /** How Python and Node, Ruby, Go and shells, and PHP name the path in such a line. */
 const PATHS_IN_ERROR = [/['"‘](\/[^'"’]+)['"’]/, / - (\/[^\s:,)]+)/, /(?:^|\s)(\/[^\s:]+): [^/]*$/, /\((\/[^)]+)\): /];
 
-/** The kernel does not tell which writes it has refused. So for programs without the guard, read that from their error messages. */
+/**
+ * The kernel does not tell which writes it has refused. So for programs without the guard, read that from their error
+ * messages.
+ */
 export function inferRefusedWrites(output: string, settings: SandboxSettings): Refusal[] {
   if (settings.files !== "layered" || !WRITE_ERROR.test(output)) return [];
   return output
@@ -28,7 +31,10 @@ export function inferRefusedWrites(output: string, settings: SandboxSettings): R
     .map((target) => ({ action: "write", target }));
 }
 
-/** Guesses from an error's text which connection was refused before the traps were set. A guess only explains a run that has stopped. */
+/**
+ * Guesses from an error's text which connection was refused before the traps were set. A guess only explains a run that
+ * has stopped.
+ */
 export function inferRefusedConnections(output: string, cwd: string, settings: SandboxSettings): Refusal[] {
   if (settings.network !== "private") return [];
   const variables = Object.values({ ...readLoadedVariables(cwd), ...process.env }).join(" ");

@@ -1,8 +1,9 @@
 // Decides what a sandbox mounts at each path. `mounts.ts` turns this into a script.
 //
-// A folder whose changes are thrown away gets one overlay. An overlay does not show the mounts below its folder, so those get layers of
-// their own. In a user namespace, the kernel refuses to overlay a folder that has such mounts, because that would reveal what they
-// hide. There, the overlay's lower layer is a copy of the folder's own files, and each subfolder gets a layer.
+// A folder whose changes are thrown away gets one overlay. An overlay does not show the mounts below its folder, so
+// those get layers of their own. In a user namespace, the kernel refuses to overlay a folder that has such mounts,
+// because that would reveal what they hide. There, the overlay's lower layer is a copy of the folder's own files, and
+// each subfolder gets a layer.
 import { type Dirent, lstatSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { listFolder } from "../core/env-files.ts";

@@ -1,7 +1,8 @@
 // The shell script that isolates the files of a mount namespace:
 //
 // 1. Every mount becomes read-only.
-// 2. Overlays cover the project, the home folder and the temporary folder. Their upper layers are removed after the run.
+// 2. Overlays cover the project, the home folder and the temporary folder. Their upper layers are removed after the
+// run.
 // 3. The folders that the user or Holdfast may really change are mounted over that.
 // 4. What the results folder already holds becomes read-only again.
 import {
@@ -25,12 +26,19 @@ import { isWithin, resolveLinks } from "./guard/files.ts";
 import { byDepth, listMounts, OF_KERNEL, type Placement, planLayout, statOf } from "./layout.ts";
 
 const MEMORY = "/dev/shm";
-/** The magic numbers of ext4, XFS, Btrfs and F2FS. Other file systems are in memory, or may not work as an upper layer. */
+/**
+ * The magic numbers of ext4, XFS, Btrfs and F2FS. Other file systems are in memory, or may not work as an upper layer.
+ */
 const DISK_TYPES = [0xef53, 0x58465342, 0x9123683e, 0xf2f52010];
-/** The read-only view of the machine's files, in the folder of the layers. The mount of the sandbox's folder hides it. */
+/**
+ * The read-only view of the machine's files, in the folder of the layers. The mount of the sandbox's folder hides it.
+ */
 const ORIGINAL = "original";
 
-/** Whether an overlay can keep its changes in this folder. It copies a whole file when that changes, which could fill the memory. */
+/**
+ * Whether an overlay can keep its changes in this folder. It copies a whole file when that changes, which could fill
+ * the memory.
+ */
 export const isOnDisk = (folder: string): boolean => tryOr(() => DISK_TYPES.includes(statfsSync(folder).type), false);
 
 export interface MountOptions {
@@ -84,8 +92,9 @@ function defineFunctions(isMachineRoot: boolean): string {
   // Without `volatile`, which Linux has since 5.10, the end of an overlay waits until its whole disk is synced.
   const isVolatile = release().localeCompare("5.10", "en", { numeric: true }) >= 0;
   const flags = `${isMachineRoot ? "" : ",userxattr"}${isVolatile ? ",volatile" : ""}`;
-  // Other programs may remove a folder or a mount at any time, as they often do in the temporary folder. A path that this user cannot
-  // reach needs no protection. Before Linux 5.11, only root can mount an overlay, and the folder is then read-only.
+  // Other programs may remove a folder or a mount at any time, as they often do in the temporary folder. A path that
+  // this user cannot reach needs no protection. Before Linux 5.11, only root can mount an overlay, and the folder is
+  // then read-only.
   return `
     is_unmounted() { [ "$(mountpoint -q "$1" || echo $?)" = 32 ]; }
     freeze() { mount -n -o remount,bind,ro "$1" 2> /dev/null || [ ! -r "$1" ] || is_unmounted "$1"; }
@@ -98,7 +107,10 @@ function defineFunctions(isMachineRoot: boolean): string {
     }`;
 }
 
-/** Makes the files that one mount needs, and returns its line of the script. @param at numbers the mount's files in the store */
+/**
+ * Makes the files that one mount needs, and returns its line of the script. @param at numbers the mount's files in the
+ * store
+ */
 function prepare(placement: Placement, at: number, store: string): string {
   const { path } = placement;
   const named = (name: string) => join(store, `${name}${at}`);

@@ -49,7 +49,9 @@ export function findNamespaceLauncher(hasPrivateNetwork = true): NamespaceLaunch
   return reason;
 }
 
-/** Whether this launcher's setup runs as the machine's root, and not in a user namespace, as in a rootless container. */
+/**
+ * Whether this launcher's setup runs as the machine's root, and not in a user namespace, as in a rootless container.
+ */
 export const isMachineRoot = (launcher: NamespaceLauncher): boolean =>
   !launcher("").includes("--user") && (readSystemFile("/proc/self/uid_map")?.endsWith(" 4294967295") ?? true);
 

@@ -123,7 +123,10 @@ const chooseTempFolder = (): string => (resolveLinks(tmpdir()).length > LONGEST_
 /** A container that runs under a bare user id has no home folder, and sets HOME to `/`. */
 const findHome = (): string | undefined => tryOr(() => (homedir() === "/" ? undefined : homedir()), undefined);
 
-/** Makes the folder for the overlays' layers, on a disk if possible. `/var/tmp` is on one even where `/tmp` is in memory. */
+/**
+ * Makes the folder for the overlays' layers, on a disk if possible. `/var/tmp` is on one even where `/tmp` is in
+ * memory.
+ */
 function makeLayerStore(supervisor: Supervisor, temporary: string): string {
   const isUsable = (folder: string) =>
     isOnDisk(folder) && tryOr(() => accessSync(folder, constants.W_OK) === undefined, false);

@@ -10,8 +10,8 @@ import { listSockets } from "./sockets.ts";
 
 export const NAME_SERVER_ADDRESS = "127.78.0.1";
 /**
- * The address of the default stubs, to which the name server resolves every name. It looks public, because webhook senders refuse
- * private and reserved addresses. Inside the private network, it belongs to the loopback device.
+ * The address of the default stubs, to which the name server resolves every name. It looks public, because webhook
+ * senders refuse private and reserved addresses. Inside the private network, it belongs to the loopback device.
  */
 export const STUB_ADDRESS = "11.78.0.1";
 

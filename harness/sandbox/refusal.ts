@@ -30,7 +30,10 @@ const VERBS = {
 export const describeAttempt = ({ action, target, caller = "Your code" }: Refusal): string =>
   `${caller} tried to ${VERBS[action]} ${target}`;
 
-/** The narrowest path that allows a write, and the files beside it. That is its folder, unless this holds the project or the home folder. */
+/**
+ * The narrowest path that allows a write, and the files beside it. That is its folder, unless this holds the project or
+ * the home folder.
+ */
 export function choosePathToAllow(target: string, settings: Pick<SandboxSettings, "protected">): string {
   const folder = dirname(target);
   const holds = (wide = "") => `${wide}/`.startsWith(folder.replace(/\/?$/, "/"));

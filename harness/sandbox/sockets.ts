@@ -1,4 +1,5 @@
-// Finds the machine's Unix sockets. A network namespace does not isolate those that have a path, so the sandbox hides each one.
+// Finds the machine's Unix sockets. A network namespace does not isolate those that have a path, so the sandbox hides
+// each one.
 import { accessSync, constants, readFileSync, realpathSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { listFolder, readLoadedVariables } from "../core/env-files.ts";
@@ -21,7 +22,10 @@ function listBoundPaths(): string[] {
   );
 }
 
-/** Another container's socket has another path here. It arrives through a volume, and the user's variables name it or its folder. */
+/**
+ * Another container's socket has another path here. It arrives through a volume, and the user's variables name it or
+ * its folder.
+ */
 function listLikelyPlaces(cwd: string): string[] {
   const variables = Object.entries({ ...tryOr(() => readLoadedVariables(cwd), {}), ...process.env });
   const named = variables

@@ -1,5 +1,5 @@
-// The kernel does not tell what a network namespace has refused. So the run listens where the machine's own servers do, and records
-// each client. That shows the connections of any language, even if the program swallows its error.
+// The kernel does not tell what a network namespace has refused. So the run listens where the machine's own servers do,
+// and records each client. That shows the connections of any language, even if the program swallows its error.
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";

@@ -13,7 +13,9 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 export type SearchBudget =
   | {
       timeMs: number;
-      /** A search that has found no violation continues until it has run this many schedules, however long that takes. */
+      /**
+       * A search that has found no violation continues until it has run this many schedules, however long that takes.
+       */
       minSchedules?: number | undefined;
     }
   | { schedules: number };

@@ -85,7 +85,10 @@ export function requireDeclarations(plan: Pick<AppPlan, "assume">, assumptions: 
   return [{ name: ASSUMPTIONS_PROPERTY, state: "not tested", message }];
 }
 
-/** The property that keeps a run from passing beside a warning that may hide harm. @param subject names the warning in `--assume` */
+/**
+ * The property that keeps a run from passing beside a warning that may hide harm. @param subject names the warning in
+ * `--assume`
+ */
 export function requireHarmless(
   plan: Pick<AppPlan, "assume">,
   subject: string,

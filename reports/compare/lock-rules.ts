@@ -59,7 +59,8 @@ function chooseMargin({ noise }: MetricChange, sides: BaseAndHeadMeasurements): 
   const { otherMachine, disturbed } = THRESHOLD_WIDENING_FACTORS;
   if (noise === "stalls" || noise === "unknown") return disturbed;
   const isAlike = ranOnSameMachineType(sides) && noise === undefined;
-  // Without a best-case cost, these timings are the only evidence on speed, so they get the narrowest margin that noise allows.
+  // Without a best-case cost, these timings are the only evidence on speed, so they get the narrowest margin that noise
+  // allows.
   if (!bothRunsHaveBestCase(sides)) return isAlike ? 1 : otherMachine;
   return isAlike && !sides.some(wasMachineTooNoisy) ? 1 : disturbed;
 }

@@ -72,7 +72,10 @@ export function listBenchmarksMissingInHead(base: RunResult, head: RunResult): C
 export const listSubjectsMissingInHead = (base: RunResult, head: RunResult): string[] =>
   listGroups(base).filter((group) => group !== "" && findCounterpartInHeadRun(group, base, head) === undefined);
 
-/** A blocking row for each lock or data type that only the base tested. A benchmark cannot hide a failure, so it may be missing. */
+/**
+ * A blocking row for each lock or data type that only the base tested. A benchmark cannot hide a failure, so it may be
+ * missing.
+ */
 export const listSubjectsNotTested = (base: RunResult, head: RunResult): CorrectnessChange[] =>
   (base.kind === "bench" ? [] : listSubjectsMissingInHead(base, head)).map((group) => ({
     change: "unknown",

@@ -1,8 +1,8 @@
 // Corrects a timing of the base for the speed of the head's machine.
 
 /**
- * Predicts a time of the base's lock on the head's machine, in two ways. What a lock needs beyond its PINGs either scales with the
- * machine (round trips) or is fixed (sleeps), and one run cannot tell which.
+ * Predicts a time of the base's lock on the head's machine, in two ways. What a lock needs beyond its PINGs either
+ * scales with the machine (round trips) or is fixed (sleeps), and one run cannot tell which.
  */
 export const predictOnHeadMachineMs = (
   ms: number,

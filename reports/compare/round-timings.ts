@@ -1,5 +1,6 @@
-// Compares the timings of the job rounds, for runs without a latency benchmark, such as runs in virtual time. The rounds have few
-// calls and share the machine with the jobs, so the thresholds are wide, and `--threshold` can only raise them.
+// Compares the timings of the job rounds, for runs without a latency benchmark, such as runs in virtual time. The
+// rounds have few calls and share the machine with the jobs, so the thresholds are wide, and `--threshold` can only
+// raise them.
 
 import { type LockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
@@ -14,8 +15,8 @@ import { nearestPrediction, predictOnHeadMachineMs } from "./machine-speed.ts";
 import { compareTailLatency, type LockAndPingLatencies } from "./stored-tail.ts";
 
 /**
- * The relative slowdown that fails, by percentile. As a factor, each is about the square of the worst ratio seen between runs of
- * unchanged code. p10 has the tightest, because noise affects the fastest calls least.
+ * The relative slowdown that fails, by percentile. As a factor, each is about the square of the worst ratio seen
+ * between runs of unchanged code. p10 has the tightest, because noise affects the fastest calls least.
  */
 const THRESHOLDS = {
   acquire: { 10: 0.5, 50: 1.5, 90: 4 },
@@ -27,10 +28,15 @@ const PERCENTILES = [10, 50, 90] as const;
 const TAIL_PERCENTILES = [95, 99] as const;
 const CALLS = ["acquire", "release"] as const;
 
-/** The typical number of lock calls outside pauses in a default run. Smaller samples are noisier, and get wider thresholds. */
+/**
+ * The typical number of lock calls outside pauses in a default run. Smaller samples are noisier, and get wider
+ * thresholds.
+ */
 const USUAL_CALL_COUNT = 150;
 
-/** Virtual time is the same on every machine, so its reference is a constant that is too small to explain any slowdown. */
+/**
+ * Virtual time is the same on every machine, so its reference is a constant that is too small to explain any slowdown.
+ */
 const VIRTUAL_PING_MS = 0.1;
 
 /** One kind of call in one run: its latencies in each round, and in the whole run. */
@@ -62,7 +68,10 @@ export function compareRoundTimings(
   }));
 }
 
-/** Real timings count only if PINGs were timed with them. @param benchmark one without recorded stalls, whose slices serve as rounds */
+/**
+ * Real timings count only if PINGs were timed with them. @param benchmark one without recorded stalls, whose slices
+ * serve as rounds
+ */
 function readCalls(
   { arm, result }: LockMeasurements,
   benchmark: LatencyBenchmark | undefined,
@@ -139,7 +148,8 @@ function judgePercentile(
     hi: Math.max(...ratios) - 1,
     isRange: true,
   };
-  // The worst noise between runs of unchanged code is the square root of the usual limit. It does not grow with the user's threshold.
+  // The worst noise between runs of unchanged code is the square root of the usual limit. It does not grow with the
+  // user's threshold.
   const isNearLimit = row.verdict === "unchanged" && Math.min(...ratios) * Math.sqrt(usualLimit) > 1 + threshold;
   const note = "slower in every round, but within the threshold";
   return [isNearLimit ? { ...row, verdict: "inconclusive", looksWorse: true, note } : row];
@@ -191,8 +201,8 @@ export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): La
 }
 
 /**
- * Whether two runs measured peak throughput in the same way. A run without `sliceMs` did not warm up its workers, so the same
- * lock appears to cost less.
+ * Whether two runs measured peak throughput in the same way. A run without `sliceMs` did not warm up its workers, so
+ * the same lock appears to cost less.
  */
 export function hasSameThroughputMethod(base: LockResult, head: LockResult): boolean {
   const isWarm = ({ fullLoad = [] }: LockResult) => fullLoad.some(({ sliceMs }) => sliceMs !== undefined);

@@ -1,7 +1,8 @@
-// The one table that says what decides each figure of a comparison. docs/reference/results.md shows the same table to users.
+// The one table that says what decides each figure of a comparison. docs/reference/results.md shows the same table to
+// users.
 //
-// Every rule measures an interval for head / base, and `judgeChange` holds that interval against the figure's threshold. A new
-// entry in `lockMetrics` gets its rule from its `kind`, and its threshold from the entry.
+// Every rule measures an interval for head / base, and `judgeChange` holds that interval against the figure's
+// threshold. A new entry in `lockMetrics` gets its rule from its `kind`, and its threshold from the entry.
 
 import type { ComparedMetric, FigureEvidence } from "../../harness/results/compare-schema.ts";
 import { compareBestCases } from "./best-case.ts";

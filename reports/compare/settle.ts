@@ -1,7 +1,8 @@
 // Settles the unclear figures of a stored comparison with further runs, which were interleaved on one machine.
 //
-// Each pair of runs is compared by the usual rules, and gives one sample of each figure's change. Noise that hit only one stored
-// run hits both sides of these pairs alike, so the figure is held against its plain threshold, without a margin for noise.
+// Each pair of runs is compared by the usual rules, and gives one sample of each figure's change. Noise that hit only
+// one stored run hits both sides of these pairs alike, so the figure is held against its plain threshold, without a
+// margin for noise.
 
 import type { ComparedMetric, CompareResult } from "../../harness/results/compare-schema.ts";
 import { rateRatio95 } from "../../harness/statistics/intervals.ts";
@@ -16,7 +17,9 @@ import { decideComparisonVerdict, isUnclear } from "./verdict.ts";
 export const MIN_SETTLING_PAIRS = 6;
 export const MAX_SETTLING_PAIRS = 12;
 
-/** Whether unclear figures are all that keeps a stored comparison from passing. More runs cannot replace a missing test. */
+/**
+ * Whether unclear figures are all that keeps a stored comparison from passing. More runs cannot replace a missing test.
+ */
 export function canBeSettled(result: CompareResult): boolean {
   const { paired, trend, settled, of, metrics } = result;
   if (paired || trend || settled || !["lock", "converge", "bench"].includes(of) || !metrics.some(isUnclear))

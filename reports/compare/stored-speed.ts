@@ -1,5 +1,5 @@
-// Compares a lock's speed in two stored results, which may come from different machines. It combines the timings that rules.ts
-// judges with the figures of the single rounds.
+// Compares a lock's speed in two stored results, which may come from different machines. It combines the timings that
+// rules.ts judges with the figures of the single rounds.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";

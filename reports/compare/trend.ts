@@ -1,8 +1,8 @@
 // Judges the newest of three or more runs against the earlier ones.
 //
-// The newest run is compared with each earlier run by the usual rules, so small steps add up against the older runs. A figure is
-// worse only if several of those comparisons agree, so one noisy run in the past fails nothing. Otherwise the median comparison
-// decides.
+// The newest run is compared with each earlier run by the usual rules, so small steps add up against the older runs. A
+// figure is worse only if several of those comparisons agree, so one noisy run in the past fails nothing. Otherwise the
+// median comparison decides.
 
 import type { ComparedMetric, CompareResult, Trend, TrendFigure } from "../../harness/results/compare-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
@@ -65,7 +65,9 @@ export function compareWithHistory(
 
 const listFigures = ({ metrics }: CompareResult): ComparedMetric[] => metrics;
 
-/** Identifies a figure across comparisons. Its name begins with the earlier run's lock, if that lock had another name. */
+/**
+ * Identifies a figure across comparisons. Its name begins with the earlier run's lock, if that lock had another name.
+ */
 const keyOf = ({ name, metric }: ComparedMetric): string => `${name.split(" → ").at(-1)}\n${metric}`;
 
 /** The last of a quorum of failing items, or else the median item. */
@@ -92,7 +94,7 @@ const hasNewFailure = ({ correctness }: CompareResult): boolean => correctness.s
 const rankFindings = ({ correctness }: CompareResult): number =>
   sum(correctness, ({ fails, blocks }) => Number(fails || blocks === true));
 
-/** A figure's value in each run, corrected for the newest run's machine. Figures that were not judged are left out. */
+/** A figure's value in each run, corrected for the newest run's machine. Figures that were not judged are omitted. */
 function traceFigure(figure: ComparedMetric, comparisons: readonly CompareResult[]): TrendFigure[] {
   if (!figure.gated && !figure.looksWorse) return [];
   const rows = comparisons.map(({ metrics }) => metrics.find((row) => keyOf(row) === keyOf(figure)));
@@ -105,7 +107,9 @@ function traceFigure(figure: ComparedMetric, comparisons: readonly CompareResult
 const correctedBaseOf = ({ base, expected, divisors, rule }: ComparedMetric): number | null =>
   rule === "count" && base !== null && divisors?.base ? (base * divisors.head) / divisors.base : (expected ?? base);
 
-/** The share of a figure's whole rise that must lie between two neighbouring runs, for the rise to count as one step. */
+/**
+ * The share of a figure's whole rise that must lie between two neighbouring runs, for the rise to count as one step.
+ */
 const STEP_SHARE = 0.6;
 
 /** Finds the run in which a figure became worse, or in which its gradual drift began. */

@@ -6,8 +6,8 @@ import { hasSameFaultsAndServers } from "./seeds.ts";
 import { locksToCompare } from "./series.ts";
 
 /**
- * The regression limit for runs that cannot be normalized for machine speed: every head round must be `factor` times as slow as
- * every base round, and latency must rise by `ms`.
+ * The regression limit for runs that cannot be normalized for machine speed: every head round must be `factor` times as
+ * slow as every base round, and latency must rise by `ms`.
  */
 export const CROSS_MACHINE_SLOWDOWN_LIMIT = { factor: 20, ms: 10 } as const;
 
@@ -46,7 +46,10 @@ export function judgeByFactor(metric: ComparedMetric, base: LockResult, head: Lo
 const hasPausedCalls = ({ arms }: LockResult): boolean =>
   arms.some(({ acquire, acquireOutsideFaults }) => acquireOutsideFaults.count < acquire.count);
 
-/** Whether the head's lock is so slow that every acquire overlaps a pause. Excluding paused calls would then hide the regression. */
+/**
+ * Whether the head's lock is so slow that every acquire overlaps a pause. Excluding paused calls would then hide the
+ * regression.
+ */
 const outlastsEveryGap = (base: LockResult, head: LockResult): boolean =>
   hasSameFaultsAndServers(base, head) &&
   locksToCompare(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);

@@ -9,8 +9,8 @@ const maxMetrics = 12;
 const maxRounds = 60;
 
 /**
- * Plots each metric's value in every base and head round. Paired rounds are joined by a line, and unpaired ones form two columns of
- * dots.
+ * Plots each metric's value in every base and head round. Paired rounds are joined by a line, and unpaired ones form
+ * two columns of dots.
  */
 export function roundPairCharts(rows: readonly FigureRow[], paired: boolean): Markup {
   const shown = rows

@@ -18,7 +18,10 @@ export interface ComparisonRow {
   head: string;
   /** Undefined if the row does not decide the verdict. */
   word: RowWord | undefined;
-  /** The change between the two values, with its threshold if that helps to read the word. Empty if the values say it all. */
+  /**
+   * The change between the two values, with its threshold if that helps to read the word. Empty if the values say it
+   * all.
+   */
   change: string;
   /** True if `base` is corrected for the machine's speed, and so differs from the value in the base's own report. */
   isCorrected?: boolean;

@@ -1,5 +1,5 @@
-// A fault has one name and one meaning. Each fault below goes through every engine that has it, and must do the same to a key, a
-// cached script and an open connection.
+// A fault has one name and one meaning. Each fault below goes through every engine that has it, and must do the same to
+// a key, a cached script and an open connection.
 import { fork } from "node:child_process";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -100,7 +100,10 @@ async function checkSecondStep(unchanged: readonly LoadedRun[], folder: string, 
   return green >= MIN_GREEN_SHARE_AFTER_SETTLING * pairs.length;
 }
 
-/** Whether the drifting lock fails as a trend, and the unchanged one passes with each run as the newest, even with a busy run in its history. */
+/**
+ * Whether the drifting lock fails as a trend, and the unchanged one passes with each run as the newest, even with a
+ * busy run in its history.
+ */
 function checkTrends(runs: readonly LoadedRun[]): boolean {
   const on = (wanted: string) => runs.filter(({ change, machine }) => change === "none" && machine === wanted);
   const idle = on("idle").slice(0, TREND_LENGTH);

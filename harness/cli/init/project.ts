@@ -96,7 +96,9 @@ interface Manager {
   folder: string;
 }
 
-/** Since version 2, Yarn has no node_modules by default, so npx finds nothing. Corepack's default is still version 1. */
+/**
+ * Since version 2, Yarn has no node_modules by default, so npx finds nothing. Corepack's default is still version 1.
+ */
 function adaptToModernYarn(manager: Manager, here: string): Manager {
   const { name, folder } = manager;
   if (name !== "yarn" || !/^__metadata:/m.test(readFileSync(join(folder, "yarn.lock"), "utf8"))) return manager;
@@ -129,7 +131,10 @@ function findVersionFile(folder: string): string | undefined {
 /** The major version that `engines` in package.json requires. */
 const OLDEST_NODE = 26;
 
-/** Whether Holdfast runs on every Node that this file allows. `actions/setup-node` prefers a version that the runner already has. */
+/**
+ * Whether Holdfast runs on every Node that this file allows. `actions/setup-node` prefers a version that the runner
+ * already has.
+ */
 function pinsCurrentNode(file: string): boolean {
   const { volta, engines } = readManifest(dirname(file));
   const pinned =

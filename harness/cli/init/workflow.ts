@@ -11,8 +11,8 @@ import { listVariables, type Subject } from "./subjects.ts";
 import { EVERYTHING_BUT_DOCS } from "./watched-files.ts";
 
 /**
- * The steps are built with marks for Holdfast's command and for the start of an expression. No argument or path can contain a NUL, so
- * `resolveMarks` can tell them from the user's text.
+ * The steps are built with marks for Holdfast's command and for the start of an expression. No argument or path can
+ * contain a NUL, so `resolveMarks` can tell them from the user's text.
  */
 const HARNESS = "\0harness";
 const EXPRESSION_START = "\0{{";
@@ -77,7 +77,10 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   };
 }
 
-/** GitHub evaluates `${{` even inside a script's quotes, so the user's own is written as an expression that gives this text. */
+/**
+ * GitHub evaluates `${{` even inside a script's quotes, so the user's own is written as an expression that gives this
+ * text.
+ */
 const resolveMarks = (workflow: object, { harness }: Project): object =>
   mapJsonStrings(workflow, (text) =>
     text

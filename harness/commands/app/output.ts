@@ -33,7 +33,10 @@ function moveOutput(folder: string, subfolder: string): string | undefined {
 
 const MAX_NAMED_FILES = 3;
 
-/** Names the project's files that the program has changed in the sandbox, for a run that steps no job and so compares none. */
+/**
+ * Names the project's files that the program has changed in the sandbox, for a run that steps no job and so compares
+ * none.
+ */
 export function describeUncomparedFiles({ effects }: AppPlan, cwd: string): string[] {
   const observed = effects?.in === "file" ? relative(cwd, effects.path) : undefined;
   const files = listChangedFiles(cwd, isIncidentalName).filter((file) => file !== observed);

@@ -52,8 +52,8 @@ interface PairContext extends ProcessContext {
 }
 
 /**
- * Interleaves base and head, in the order ABBA. So if the machine becomes slower over minutes, both sides become slower. Yields each pair when it is
- * complete.
+ * Interleaves base and head, in the order ABBA. So if the machine becomes slower over minutes, both sides become
+ * slower. Yields each pair when it is complete.
  */
 export async function* playPairs(
   plan: PairPlan,
@@ -164,7 +164,8 @@ async function run(
   args: readonly string[],
   { supervisor, cwd, environment, signal }: ProcessContext,
 ): Promise<Ended> {
-  // Cancelling sends SIGTERM, so the child can heal its faults and store a partial result. The supervisor cleans up any leftovers.
+  // Cancelling sends SIGTERM, so the child can heal its faults and store a partial result. The supervisor cleans up any
+  // leftovers.
   const options = {
     cwd: side.cwd ?? cwd,
     env: environment,

@@ -28,7 +28,8 @@ export function planSettlingRuns(
   { environment }: CommandIo,
 ): Sides {
   const planSide = (name: "base" | "head", stored: RunResult): ComparisonSide => {
-    // A stored command has a variable in place of each secret. An absolute path would make the base load the head's code.
+    // A stored command has a variable in place of each secret. An absolute path would make the base load the head's
+    // code.
     const words = parse(stored.replay.replaceAll(`${folders.head}/`, "./"), environment as Record<string, string>);
     const [, , kind, ...options] = words.map((word) => (typeof word === "string" ? word : ""));
     if (kind !== stored.kind)

@@ -9,7 +9,8 @@ import { readFailedStart } from "../../results/failed-start.ts";
 import { findStoredResult, type LabelledStoredResult } from "../stored-run.ts";
 
 /**
- * The runs to compare, with the head last. With one argument, the head is the latest run. With three or more, it is the newest.
+ * The runs to compare, with the head last. With one argument, the head is the latest run. With three or more, it is the
+ * newest.
  * @throws UsageError if a run is missing, stale or of another kind, or if base and head are the same run
  */
 export function findComparedRuns(
@@ -40,7 +41,10 @@ const isInComparisonFolder = (name: string, cwd: string): boolean =>
 const isSameRun = (one: LabelledStoredResult, other: LabelledStoredResult): boolean =>
   one.result.id === other.result.id && isDeepStrictEqual(one.result, other.result);
 
-/** Each run once, oldest first. A pattern such as `nightly/*` matches the newest run twice, because of the link `latest`. */
+/**
+ * Each run once, oldest first. A pattern such as `nightly/*` matches the newest run twice, because of the link
+ * `latest`.
+ */
 function toHistory(found: readonly LabelledStoredResult[]): LabelledStoredResult[] {
   const runs = found.filter((run, index) => found.findLastIndex((other) => isSameRun(run, other)) === index);
   if (runs.length < 2)

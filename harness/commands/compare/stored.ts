@@ -53,8 +53,8 @@ export async function compareStoredResults(
 }
 
 /**
- * The earlier runs that the head can be compared with. A history outlives changes of the options or of Node, so a trend skips
- * the other runs with a warning.
+ * The earlier runs that the head can be compared with. A history outlives changes of the options or of Node, so a trend
+ * skips the other runs with a warning.
  * @throws UsageError if none is left
  */
 function selectBases(

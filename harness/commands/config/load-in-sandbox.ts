@@ -1,4 +1,5 @@
-// A configuration file may import the application, so it is evaluated in a sandbox of its own, before the command's is planned.
+// A configuration file may import the application, so it is evaluated in a sandbox of its own, before the command's is
+// planned.
 import { type OptionSource, resolveOptions } from "../../core/config/option.ts";
 import { sandboxOptions } from "../../sandbox/options.ts";
 import type { CommandIo } from "../io.ts";

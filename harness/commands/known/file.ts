@@ -98,7 +98,10 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
   return { document, entries: (parsed.data.findings || []).flatMap(splitByFault).map(renameFaults) };
 }
 
-/** The faults of a timed trial came from a fault plan, so their names are unchanged. Its finding has no kind, or that of a delivery guarantee. */
+/**
+ * The faults of a timed trial came from a fault plan, so their names are unchanged. Its finding has no kind, or that of
+ * a delivery guarantee.
+ */
 function renameFaults(entry: AcceptedFinding): AcceptedFinding {
   const { command, kind } = entry;
   const isOfTrial = command === "app" && (kind === undefined || isGuaranteeKind(kind));

@@ -11,7 +11,10 @@ import type { Property } from "../../verdict/property.ts";
 import { isNewViolation } from "../../verdict/verdict.ts";
 
 const PROPERTY = "what the sandbox refused";
-/** The properties of locks and replicas that an unexpected error can break. It cannot make two holders overlap, or replicas diverge. */
+/**
+ * The properties of locks and replicas that an unexpected error can break. It cannot make two holders overlap, or
+ * replicas diverge.
+ */
 const BROKEN_BY_AN_ERROR = /^(no crash|progress|jobs|renewal)\b/;
 
 const STUB_ADVICE = "An HTTP server can get a stub instead, under `services` in a --scenario file.";
@@ -27,7 +30,9 @@ function* readOutputs(folder: string, isOutput = false): Generator<string> {
   }
 }
 
-/** Applies the refusals of this process's sandbox to a result. @param runFolder holds the output of the user's programs */
+/**
+ * Applies the refusals of this process's sandbox to a result. @param runFolder holds the output of the user's programs
+ */
 export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: string, cwd: string): Judged {
   const settings = currentSandbox();
   if (!settings) return result;
@@ -38,7 +43,10 @@ export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: 
   return applyRefusals(result, [...explainRefusals(refusals, cwd, settings), ...(mayStub ? [STUB_ADVICE] : [])]);
 }
 
-/** A pass becomes UNKNOWN, and so does a failure that a refusal may have caused. @param explained one line for each refusal */
+/**
+ * A pass becomes UNKNOWN, and so does a failure that a refusal may have caused. @param explained one line for each
+ * refusal
+ */
 export function applyRefusals<Judged extends Result>(result: Judged, explained: readonly string[]): Judged {
   const { status, statusReason, properties = [] } = result;
   if (explained.length === 0 || status === "interrupted") return result;

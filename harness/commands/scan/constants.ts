@@ -50,9 +50,15 @@ export const UNKNOWN_OBJECT = { [HAS_UNKNOWN_FIELDS]: true };
 
 /** Limits how many definitions and calls are followed for one value, because definitions may be circular. */
 const MAX_DEPTH = 12;
-/** Limits the work for one value, and its size. Each definition may refer to several others, so the depth alone does not. */
+/**
+ * Limits the work for one value, and its size. Each definition may refer to several others, so the depth alone does
+ * not.
+ */
 const MAX_STEPS = 5_000;
-/** A name may be needed for its own value once, as in `this.queue = queue`, but not in a chain such as `query = query.where(…)`. */
+/**
+ * A name may be needed for its own value once, as in `this.queue = queue`, but not in a chain such as `query =
+ * query.where(…)`.
+ */
 const MAX_NESTED_LOOKUPS = 2;
 
 export class Constants {
@@ -268,7 +274,10 @@ export const isFullyKnown = (value: unknown): boolean =>
     ? !(HAS_UNKNOWN_FIELDS in value) && Object.values(value).every(isFullyKnown)
     : isPrimitive(value) || typeof value === "boolean";
 
-/** A default stands in for an unknown value only as a guess. That is good enough for a name, but would hide a job's real options. */
+/**
+ * A default stands in for an unknown value only as a guess. That is good enough for a name, but would hide a job's real
+ * options.
+ */
 function toDefault(fallback: unknown, isUnset: boolean): unknown {
   if (isUnset) return fallback;
   if (typeof fallback === "number") return undefined;

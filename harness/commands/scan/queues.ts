@@ -93,7 +93,10 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     /queue/i.test(nameOf(receiver?.callee ?? receiver?.object ?? receiver) ?? "") ||
     scope.parameters?.has(receiver?.name) === true;
 
-  /** Parsing is what takes time, so only the files that name the helper's class or file are searched for a method's calls. */
+  /**
+   * Parsing is what takes time, so only the files that name the helper's class or file are searched for a method's
+   * calls.
+   */
   function listHelperCalls(name: string, home: SourceFile, className: string | undefined): Call[] {
     return getOrCompute(helperCalls, `${home.path} ${name}`, () => {
       const stem = basename(home.name).replace(JAVASCRIPT, "");

@@ -1,4 +1,5 @@
-// Resolves the imports of a whole project. Node's algorithm takes milliseconds for each import that it cannot find, so it is the last resort.
+// Resolves the imports of a whole project. Node's algorithm takes milliseconds for each import that it cannot find, so
+// it is the last resort.
 
 import { statSync } from "node:fs";
 import { isBuiltin } from "node:module";

@@ -73,7 +73,10 @@ export class DeviceModules implements LoaderHost {
     return false;
   }
 
-  /** The modules that the definition imports are the application, so they get the replica's own clock and random numbers. */
+  /**
+   * The modules that the definition imports are the application, so they get the replica's own clock and random
+   * numbers.
+   */
   beginEvaluation(file: string): (() => void) | undefined {
     return file === this.project.path ? undefined : runningReplica()?.pauseSetUp();
   }

@@ -90,8 +90,8 @@ export async function loadDevices(
     refuseUnreadOption(ref, describeUnread());
     return definition;
   };
-  // Without `environment`, the definition's own top-level code sets up the test, for example by building the document from which all
-  // replicas start. So it must give the same result on each of them.
+  // Without `environment`, the definition's own top-level code sets up the test, for example by building the document
+  // from which all replicas start. So it must give the same result on each of them.
   const evaluate: typeof evaluateFile = declaration
     ? evaluateFile
     : (sandbox, check) => runningReplica()!.runSetUp(() => evaluateFile(sandbox, check));

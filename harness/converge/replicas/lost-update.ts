@@ -86,8 +86,8 @@ function keepsNeither(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
 }
 
 /**
- * True if the result is this action's own effect, which the other action replaces in both sequential orders. The two then write the same
- * data, as an undo and a concurrent edit do, and either may win.
+ * True if the result is this action's own effect, which the other action replaces in both sequential orders. The two
+ * then write the same data, as an undo and a concurrent edit do, and either may win.
  */
 function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionOrder, side: number): boolean {
   const [own, other] = [alone[side]!, alone[1 - side]!];

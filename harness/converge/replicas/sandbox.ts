@@ -68,7 +68,9 @@ export interface Sandbox {
   /** Fires the events with which a browser announces that a page closes. */
   unload(): void;
   readonly printsLogs: boolean;
-  /** False if the definition has no `environment`. The replica then has its own modules and files, but Node's globals. */
+  /**
+   * False if the definition has no `environment`. The replica then has its own modules and files, but Node's globals.
+   */
   readonly isDevice: boolean;
   /** The storage that survives a restart. */
   readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace };

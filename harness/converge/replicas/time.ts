@@ -131,7 +131,9 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   private readonly seed: number;
   private readonly numbers = new Random();
   private seededAt = -1;
-  /** Present while the test's set-up code runs. `pauses` counts the application's modules that are loading meanwhile. */
+  /**
+   * Present while the test's set-up code runs. `pauses` counts the application's modules that are loading meanwhile.
+   */
   private setUp: { numbers: Random; pauses: number } | undefined;
 
   /** @param clock the replica's wall clock at virtual time 0. Clock faults change it */

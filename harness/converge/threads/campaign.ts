@@ -153,7 +153,10 @@ export class Campaign {
     return { ...report, warnings: [...ofModules, ...overrun] };
   }
 
-  /** Says if the failures need separate modules. Only the user knows whether that state is the application's or the test's. */
+  /**
+   * Says if the failures need separate modules. Only the user knows whether that state is the application's or the
+   * test's.
+   */
   private async warnOfModuleState(thread: PooledThread): Promise<Warning[]> {
     const indexes = this.found.best.map(({ index }) => index);
     // A control run that throws or hangs shows nothing about the failures.

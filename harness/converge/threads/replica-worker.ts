@@ -82,7 +82,10 @@ export interface AdapterFacts {
   knownRefusals: readonly string[];
   /** For a `defineReplicas` application: its action names, its replica ids, and the features that its definition leaves untestable. */
   actions?: readonly string[];
-  /** The actions whose effect the search need not see: the profile has seen it, or the definition says that there is none. */
+  /**
+   * The actions whose effect the search need not see: the profile has seen it, or the definition says that there is
+   * none.
+   */
   settledActions?: readonly string[];
   regionIds?: readonly string[];
   leftOut?: readonly string[];
@@ -135,7 +138,10 @@ export class ReplicaWorker {
     return this.narrow(probed);
   }
 
-  /** Whether these failed schedules pass if the replicas share their modules, so that a module-level variable is involved. */
+  /**
+   * Whether these failed schedules pass if the replicas share their modules, so that a module-level variable is
+   * involved.
+   */
   async passesWithSharedModules(indexes: readonly number[]): Promise<boolean> {
     const { withSharedModules, profile } = this.adapter!.application!;
     if (!withSharedModules) return false;

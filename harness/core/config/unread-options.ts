@@ -1,4 +1,5 @@
-// Finds an option that a lock or CRDT was given, as in `./lock.js(retries=3)`, but never reads. Such an option would change nothing.
+// Finds an option that a lock or CRDT was given, as in `./lock.js(retries=3)`, but never reads. Such an option would
+// change nothing.
 import { readModuleSource } from "../text-file.ts";
 import { tryOr } from "../try-or.ts";
 import { didYouMean } from "./nearest.ts";
@@ -8,7 +9,10 @@ type Options = Readonly<Record<string, unknown>>;
 export interface WatchedOptions {
   /** The object to pass to the module. */
   options: Options;
-  /** Call it once the module has made its lock or adapter. Returns a clause that names the first unread option, if there is one. */
+  /**
+   * Call it once the module has made its lock or adapter. Returns a clause that names the first unread option, if there
+   * is one.
+   */
   describeUnread(): string | undefined;
 }
 

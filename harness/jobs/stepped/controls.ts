@@ -173,7 +173,10 @@ export class ControlRuns {
     await this.rerunAt(this.job.recording.queued.timeMs + JUMPS_MS.at(-1)!);
   }
 
-  /** Runs the job with nothing but the delay that a fault has added to its first reply. A stored duration then differs here too. */
+  /**
+   * Runs the job with nothing but the delay that a fault has added to its first reply. A stored duration then differs
+   * here too.
+   */
   async rerunWithDelay(delayMs: number): Promise<void> {
     const { testbed, recording } = this.job;
     let isFirst = true;

@@ -249,7 +249,9 @@ export const toStory = (entries: readonly TimelineEntry[]): TimelineEntry[] => [
   })),
 ];
 
-/** Whether a snapshot has a key of the program's own that the recorded job sets and deletes again, as it does a lock. */
+/**
+ * Whether a snapshot has a key of the program's own that the recorded job sets and deletes again, as it does a lock.
+ */
 const keepsTemporaryKey = ({ states, finished, queued, library }: JobRecording, { keys }: Snapshot): boolean =>
   [...keys].some(
     ([id, { key }]) =>

@@ -36,7 +36,8 @@ export function isLeftJob(recording: Recording, job: KnownJob): boolean {
 }
 
 /**
- * Compares the delayed jobs that a run has added with those of the recorded job, and names the ones that it lacks or has too often.
+ * Compares the delayed jobs that a run has added with those of the recorded job, and names the ones that it lacks or
+ * has too often.
  * @param snapshots the run's snapshots, in order. A job counts even if it has run and was removed since
  */
 export function compareDelayedJobs(

@@ -364,7 +364,8 @@ export class CrashRecovery {
     const { testbed, recording } = this;
     const before = await testbed.takeSnapshot();
     const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
-    // Without `{id}`, the new job would be the same one again, which the program may rightly skip as done or dead-lettered.
+    // Without `{id}`, the new job would be the same one again, which the program may rightly skip as done or
+    // dead-lettered.
     if (leftovers.length === 0 || explainEqualJobs(this.plan) || testbed.hasOnlyData) return false;
     if (await this.doesNewJob()) return false;
     // A control run: the new job may have no effect even without a crash, because it repeats the first job's data.

@@ -226,7 +226,8 @@ export class CrashTestbed {
   }
 
   /**
-   * Files cannot be restored, so a snapshot records only which of them the job has written. That shows a write that a crash loses.
+   * Files cannot be restored, so a snapshot records only which of them the job has written. That shows a write that a
+   * crash loses.
    * @param files the files that were written before the last command was sent
    * @throws MixedOutputError after `watchForMixedOutput`
    */

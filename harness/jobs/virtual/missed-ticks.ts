@@ -1,7 +1,9 @@
-// Judges an outage of all schedulers. A sweep that selects its work by a time window, instead of by state, loses that work for good.
+// Judges an outage of all schedulers. A sweep that selects its work by a time window, instead of by state, loses that
+// work for good.
 //
-// A control run without the outage lists the names of its effects. A name counts as owed only if it was stored before the outage, as an
-// appointment's is. A tick that does the same work each time, or names it after the date, may be missed.
+// A control run without the outage lists the names of its effects. A name counts as owed only if it was stored before
+// the outage, as an appointment's is. A tick that does the same work each time, or names it after the date, may be
+// missed.
 import pg from "pg";
 import { MISSED_TICKS } from "../../contracts/app-scenario.ts";
 import { assumeHarmless } from "../../service/assumptions.ts";

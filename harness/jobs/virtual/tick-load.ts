@@ -36,7 +36,10 @@ const MAX_CRON_EXECUTIONS = 2_000;
 /** The trials that test an outage of all schedulers: its control run, and the outage itself. */
 const BEFORE_OUTAGE = "ticks without an outage";
 const OUTAGE = "outage";
-/** An outage also lasts until the stopped workers' locks have expired. A job that ticks more often than `most` in that time gets none. */
+/**
+ * An outage also lasts until the stopped workers' locks have expired. A job that ticks more often than `most` in that
+ * time gets none.
+ */
 const OUTAGE_TICKS = { least: 3, most: 15 };
 
 export class CronWorkload {

@@ -269,9 +269,9 @@ function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {
 const USUAL_RENEWAL_INTERVAL = 1 / 3;
 
 /**
- * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A client's backoff leaves the
- * same history as a dead renewal loop, unless the fault was brief and the silence long. Otherwise this is a warning, which the search
- * follows up with a longer job. `lostKey` judges locks that can abort their job.
+ * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A client's backoff
+ * leaves the same history as a dead renewal loop, unless the fault was brief and the silence long. Otherwise this is a
+ * warning, which the search follows up with a longer job. `lostKey` judges locks that can abort their job.
  */
 function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);

@@ -63,8 +63,8 @@ function withLongerJobs(schedule: Schedule): Schedule {
 }
 
 /**
- * Delays a holder's release until a job that was already waiting has the key. A new rival would not do, because it may draw another
- * token than that job did.
+ * Delays a holder's release until a job that was already waiting has the key. A new rival would not do, because it may
+ * draw another token than that job did.
  */
 function overtakenByWaiter(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
   const { atMs, freeAtMs, lastGrantedJob } = target;

@@ -105,8 +105,8 @@ function withLongWait(schedule: Schedule): Schedule {
 }
 
 /**
- * Two workers ask in the same millisecond, and the one that wins pauses until the other has the key. If the token comes from the
- * clock or from a counter in each process, the late release then matches the other's key.
+ * Two workers ask in the same millisecond, and the one that wins pauses until the other has the key. If the token comes
+ * from the clock or from a counter in each process, the late release then matches the other's key.
  */
 function* withSimultaneousCalls(schedule: Schedule): Generator<Schedule> {
   const jobs = [jobAt(0, 600), jobAt(0, 600)];

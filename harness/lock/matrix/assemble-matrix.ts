@@ -54,8 +54,8 @@ export function assembleMatrixResult({
   const failing = cells.filter(
     (cell) => cell.isDefect || (failOn.includes(cell.verdict) && familyOf(cell) !== "broken"),
   );
-  // A cell without a verdict matters only if it could have failed the run. Otherwise the matrix is a survey. Some locks can never
-  // reach a case's situation, such as a timeout of their client, so that is only listed.
+  // A cell without a verdict matters only if it could have failed the run. Otherwise the matrix is a survey. Some locks
+  // can never reach a case's situation, such as a timeout of their client, so that is only listed.
   const couldFail = (cell: MatrixCell) =>
     familyOf(cell) === "own" || (failOn.length > 0 && familyOf(cell) !== "broken");
   const undecided = cells.filter(

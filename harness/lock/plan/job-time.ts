@@ -38,7 +38,10 @@ export function longestJobMs(time: JobTime): number {
   return time.kind === "recorded" ? maxBy(time.valuesMs, (ms) => ms) : time.maxMs;
 }
 
-/** Recorded job times: one duration a line, or a JSON array of durations. Each needs a unit, because logs have both s and ms. */
+/**
+ * Recorded job times: one duration a line, or a JSON array of durations. Each needs a unit, because logs have both s
+ * and ms.
+ */
 export function parseRecordedJobTimesMs(contents: string): number[] {
   const text = contents.trim();
   const written = text.startsWith("[")

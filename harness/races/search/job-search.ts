@@ -38,7 +38,10 @@ export interface ClaimRaceOutcome {
   assumptions: Assumption[];
 }
 
-/** For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and what a pass must assume. */
+/**
+ * For each kind of redelivery that happened without a further fault, how it changed the job's outcome, and what a pass
+ * must assume.
+ */
 export type DeliveryOutcomes = Partial<
   Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumptions: Assumption[] }>
 >;

@@ -81,8 +81,8 @@ export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): HttpRout
     .map(({ name }) => createUntestedRouteRow(name));
 
 /**
- * Explains why the untested routes keep the run from passing. Undefined if the user has declared each of them, or its control runs have
- * shown that it changes nothing that could be compared.
+ * Explains why the untested routes keep the run from passing. Undefined if the user has declared each of them, or its
+ * control runs have shown that it changes nothing that could be compared.
  */
 export function explainUntestedRoutes(
   routes: readonly HttpRouteOutcome[],

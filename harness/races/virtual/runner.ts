@@ -101,7 +101,10 @@ export class VirtualRunner implements ScenarioRunner {
   }
 }
 
-/** A pause only makes two requests interleave, as they can without any fault. A crash after one is therefore a violation. */
+/**
+ * A pause only makes two requests interleave, as they can without any fault. A crash after one is therefore a
+ * violation.
+ */
 function failCrashInRace(run: VirtualRun, { actions }: ScenarioTrial): VirtualRun {
   const [crash] = run.crashes;
   if (!crash || run.violation || actions.length < 2 || run.struck.some(({ name }) => name !== PAUSE)) return run;

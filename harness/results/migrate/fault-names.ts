@@ -1,4 +1,5 @@
-// Before 0.12, searches had their own names for three faults. No search uses those names now, so renaming needs no version check.
+// Before 0.12, searches had their own names for three faults. No search uses those names now, so renaming needs no
+// version check.
 import { RENAMED_FAULTS } from "../../contracts/search-faults.ts";
 
 /** The fields that contain the names of a search's faults, or objects that do. */
@@ -18,7 +19,8 @@ const FIELDS_WITH_FAULTS = new Set([
 ]);
 
 /**
- * Renames the faults in a stored schedule, known finding or search result. It runs before validation, so it accepts any value.
+ * Renames the faults in a stored schedule, known finding or search result. It runs before validation, so it accepts any
+ * value.
  * @param isApp true for a finding of `harness app --virtual`, which stored its fault `refuse` as `redis-kill`
  */
 export function renameSearchFaults<Stored>(stored: Stored, isApp = false): Stored {

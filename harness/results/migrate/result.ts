@@ -1,5 +1,6 @@
 // Gives a stored result of any release today's shape. This folder is the only place that knows what earlier releases stored, apart
-// from the replay of their plans and counterexamples. A migration adds fields or renames faults, and never changes a verdict.
+// from the replay of their plans and counterexamples. A migration adds fields or renames faults, and never changes a
+// verdict.
 //
 // What a release did not measure cannot be added, so those fields stay optional:
 //   since 0.4   causes of duplicates, the backlog, the time to a grant, release latencies; throughput counts only jobs of the load

@@ -39,7 +39,10 @@ export function guardSqlite(findFileRefusal: FindRefusal): void {
   });
 }
 
-/** Returns the function that protects a database which has just opened. The program's own authorizer runs after the guard's. */
+/**
+ * Returns the function that protects a database which has just opened. The program's own authorizer runs after the
+ * guard's.
+ */
 function guardAuthorizer(prototype: object, findRefusal: FindRefusal): (database: DatabaseSync) => void {
   const [set, open] = [Reflect.get(prototype, "setAuthorizer"), Reflect.get(prototype, "open")];
   function authorize(database: DatabaseSync, own?: Authorizer | null): void {

@@ -1,4 +1,5 @@
-// Counts the work of a job whose repeat may or may not do harm: its delayed jobs, and its counters that expire within a day.
+// Counts the work of a job whose repeat may or may not do harm: its delayed jobs, and its counters that expire within a
+// day.
 import type { KeyCopies } from "../../redis/key-copies.ts";
 import { isLongDelayed, nameDelayedJob, readKnownJobs } from "../queues/known-jobs.ts";
 import { toKeyId } from "./access.ts";

@@ -1,4 +1,5 @@
-// Reads a file as a list of entries, and describes how two such lists differ. An entry is a line, a JSON value or an SQLite row.
+// Reads a file as a list of entries, and describes how two such lists differ. An entry is a line, a JSON value or an
+// SQLite row.
 
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
@@ -71,8 +72,8 @@ const maskNumbers = (entry: string): string => entry.replace(NUMBER, "#");
 const listNumbers = (entry: string): number[] => (entry.match(NUMBER) ?? []).map(Number);
 
 /**
- * Describes a change without the state that it began with, because files are not restored between runs. An entry in which only
- * numbers changed is described by their differences, so that one delivery always adds the same to a counter.
+ * Describes a change without the state that it began with, because files are not restored between runs. An entry in
+ * which only numbers changed is described by their differences, so that one delivery always adds the same to a counter.
  */
 export function describeFileChange(before: readonly string[], after: readonly string[]): Row[] {
   const removed = Map.groupBy(subtractEntries(before, after), maskNumbers);

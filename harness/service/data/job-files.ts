@@ -1,4 +1,5 @@
-// Watches the files that a job changes, so that they can be compared as rows are. Logs and caches are not the job's effects.
+// Watches the files that a job changes, so that they can be compared as rows are. Logs and caches are not the job's
+// effects.
 import { statSync } from "node:fs";
 import { join, relative } from "node:path";
 import { listFolder } from "../../core/env-files.ts";

@@ -63,7 +63,10 @@ export interface Outcome {
   redelivery?: RedeliveryResult | undefined;
   /** Whether two workers asked for the job at the same time. Undefined in runs that do not test this. */
   wasClaimContested?: boolean | undefined;
-  /** The amounts of a job's work whose repeat only its author can judge. A change that cannot be measured counts as Infinity. */
+  /**
+   * The amounts of a job's work whose repeat only its author can judge. A change that cannot be measured counts as
+   * Infinity.
+   */
   extraWork?: Record<string, number> | undefined;
   overlap?: JobOverlap | undefined;
   idle?: IdleServiceSnapshots | undefined;

@@ -1,5 +1,6 @@
-// Makes two workers claim one row at the same time. A claim such as `UPDATE … FROM (SELECT … LIMIT 10) RETURNING` is one statement, so no
-// pause can fall inside it. Holdfast locks the row instead, until both statements have selected it and wait for the lock.
+// Makes two workers claim one row at the same time. A claim such as `UPDATE … FROM (SELECT … LIMIT 10) RETURNING` is
+// one statement, so no pause can fall inside it. Holdfast locks the row instead, until both statements have selected it
+// and wait for the lock.
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../clock.ts";
 import type { DequeuedJob } from "../data/outcome.ts";

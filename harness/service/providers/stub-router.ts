@@ -131,7 +131,10 @@ export class StubRouter {
     socket.destroy();
   }
 
-  /** The `HOST:PORT` of each connection so far that not even a default stub could serve, unless it is ignored. A part that is not known is empty. */
+  /**
+   * The `HOST:PORT` of each connection so far that not even a default stub could serve, unless it is ignored. A part
+   * that is not known is empty.
+   */
   listRefusals(): string[] {
     return readRecord(this.refusalsFile)
       .slice(this.earlierRefusals)

@@ -71,7 +71,10 @@ export class QueueWaits {
     return skipMs;
   }
 
-  /** Makes the delayed jobs that are due before `untilMs` run now, if the workers are idle and an early run cannot differ. */
+  /**
+   * Makes the delayed jobs that are due before `untilMs` run now, if the workers are idle and an early run cannot
+   * differ.
+   */
   async skipBackoff(untilMs: number): Promise<void> {
     const now = await readQueueData(this.data, new Map());
     const open = listKnownJobs(now).filter(isOpen);

@@ -193,8 +193,8 @@ export class QueuedJob {
   }
 
   /**
-   * Like `put`, but the other jobs in its keys, and the `kept` columns of its row, stay as they are. Resolves with the job as it is now
-   * stored, or undefined if its row is locked.
+   * Like `put`, but the other jobs in its keys, and the `kept` columns of its row, stay as they are. Resolves with the
+   * job as it is now stored, or undefined if its row is locked.
    */
   async putAgain(kept: readonly string[]): Promise<QueuedJob | undefined> {
     const current = kept.length > 0 ? (await this.listRowVersions()).at(-1) : undefined;

@@ -1,4 +1,5 @@
-// Puts a job back into its Redis keys, and keeps what other jobs have added to them since, such as a follow-up job in the same queue.
+// Puts a job back into its Redis keys, and keeps what other jobs have added to them since, such as a follow-up job in
+// the same queue.
 import type { Redis } from "ioredis";
 import type { KeyCopy } from "../../redis/key-copies.ts";
 
@@ -8,7 +9,8 @@ import type { KeyCopy } from "../../redis/key-copies.ts";
  * - A list, set or sorted set gets the missing entries back.
  * - A counter of ids is never lowered, or the next job would overwrite another.
  * - A hash whose fields are the queue's entries holds all jobs, and keeps the others. Any other hash is the job's own.
- * - A stream is restored, so that the job keeps its message id. The later entries that no group has read are then added again.
+ * - A stream is restored, so that the job keeps its message id. The later entries that no group has read are then added
+ * again.
  */
 const REQUEUE_LUA = `local COPY = "holdfast:requeue"
 local function field(list, name) for at = 1, #list, 2 do if list[at] == name then return list[at + 1] end end end

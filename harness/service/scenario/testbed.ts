@@ -64,7 +64,10 @@ export interface Testbed {
   readCatalog(): Promise<Catalog>;
   /** Controls which worker gets a job, and when. Absent in simulations, and if the service has no separate worker processes. */
   readonly jobs?: JobDelivery | undefined;
-  /** Lets two workers claim a job's row at the same time, and resolves with whether both asked for it. Absent in simulations. */
+  /**
+   * Lets two workers claim a job's row at the same time, and resolves with whether both asked for it. Absent in
+   * simulations.
+   */
   raceForClaim?(job: DequeuedJob): Promise<boolean>;
   /** Runs the second action and its job while the first action or its job is paused. Absent in simulations. */
   overlapJobs?(

@@ -41,7 +41,10 @@ const TRIAL_MODES = {
   "queued-together": "queued-together",
   /** The same, but a delayed follow-up job runs only after both jobs. */
   "before-follow-ups": "before-follow-ups",
-  /** A job runs alone, but with a race's pause. This shows the values that the pause itself changes, such as a stored duration. */
+  /**
+   * A job runs alone, but with a race's pause. This shows the values that the pause itself changes, such as a stored
+   * duration.
+   */
   "paused-alone": "paused-alone",
   /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
   serial: "serial",

@@ -121,7 +121,10 @@ export class AimedFaults {
     else this.once(this.injectAsPlan(name, server), link.up.hold(), lasting);
   }
 
-  /** Injects a server fault as `sim.inject` does. That is slower, because the schedule must start again with the fault proxy. */
+  /**
+   * Injects a server fault as `sim.inject` does. That is slower, because the schedule must start again with the fault
+   * proxy.
+   */
   private injectAsPlan(name: string, server: number): Promise<() => unknown> {
     const { promise, resolve, reject } = Promise.withResolvers<() => unknown>();
     this.stage.inTest(0, () => void this.stage.inject(`${name}(target=node:${server + 1})`, []).then(resolve, reject));

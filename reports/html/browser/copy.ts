@@ -2,8 +2,8 @@
 import { setUpMatchingElements } from "./dom.ts";
 
 /**
- * Replaces the run's path on the machine that made it with the folder of this page, whatever that is called now. A page that was
- * renamed, or bundled with others, is no longer in its run's folder.
+ * Replaces the run's path on the machine that made it with the folder of this page, whatever that is called now. A page
+ * that was renamed, or bundled with others, is no longer in its run's folder.
  */
 function relocate(command: string): string {
   const id = document.querySelector("main")?.dataset.run;

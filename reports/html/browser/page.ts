@@ -1,4 +1,5 @@
-// The script that every HTML report includes. It handles the theme button, wide tables, collapsed sections and printing.
+// The script that every HTML report includes. It handles the theme button, wide tables, collapsed sections and
+// printing.
 import { queryAllElements, SECTION_EXPANDED_EVENT, setUpMatchingElements } from "./dom.ts";
 
 const root = document.documentElement;
@@ -9,7 +10,10 @@ document.getElementById("theme")?.addEventListener("click", () => {
   root.dataset.theme = isDark ? "light" : "dark";
 });
 
-/** On a phone, a table that does not fit becomes a list, so that no column is out of view. Elsewhere, its cut edge gets a shadow. */
+/**
+ * On a phone, a table that does not fit becomes a list, so that no column is out of view. Elsewhere, its cut edge gets
+ * a shadow.
+ */
 function fitTable(region: HTMLElement): void {
   const isCut = () => region.scrollWidth > region.clientWidth + region.scrollLeft + 1;
   const table = region.querySelector<HTMLTableElement>("table.sticky:not(.grid-table)");

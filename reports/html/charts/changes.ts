@@ -1,5 +1,5 @@
-// Draws how far each figure of a comparison moved, in units of its own threshold. A linear or logarithmic axis would let one
-// hundredfold change squeeze every other dot and threshold into a few pixels.
+// Draws how far each figure of a comparison moved, in units of its own threshold. A linear or logarithmic axis would
+// let one hundredfold change squeeze every other dot and threshold into a few pixels.
 import { scaleLinear } from "d3-scale";
 import { type FigureRow, formatRatio, formatThreshold } from "../../summary/compare-rows.ts";
 import { html, type Markup, truncateChartLabel } from "../markup.ts";

@@ -153,7 +153,10 @@ function drawArm(
   };
 }
 
-/** Marks when each second run began, and links the mark to its interval's row. A result without those times gets one mark. */
+/**
+ * Marks when each second run began, and links the mark to its interval's row. A result without those times gets one
+ * mark.
+ */
 function drawDuplicates(point: SeriesPoint, seriesStepMs: number, time: RunTime, bottom: number): Markup[] {
   if (point.duplicates === 0) return [];
   const row = time.intervals.findLastIndex(({ round, atMs }) => round === point.round && atMs <= point.atMs);
@@ -283,8 +286,8 @@ export function chooseStepMs(arm: TimeSeries, most: number): number {
 }
 
 /**
- * When several steps become one, their counts are added. Quantiles cannot be added: the step then has the median of the p50
- * values, and the highest of the other quantiles, so that nothing looks better than it was.
+ * When several steps become one, their counts are added. Quantiles cannot be added: the step then has the median of the
+ * p50 values, and the highest of the other quantiles, so that nothing looks better than it was.
  */
 export function binTimeSeries(arm: TimeSeries, stepMs: number): Binned {
   const groups = Map.groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);

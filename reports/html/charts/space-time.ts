@@ -15,7 +15,10 @@ import { html, type Markup, sanitizeName, truncateChartLabel } from "../markup.t
 
 const maxDrawnSteps = 60;
 const maxChanges = 2;
-/** A row has room for three lines of text. Each further line adds to its height, as the classes `lines-N` of the style do. */
+/**
+ * A row has room for three lines of text. Each further line adds to its height, as the classes `lines-N` of the style
+ * do.
+ */
 const rowHeight = 62;
 const lineHeight = 18;
 const MESSAGE_LINE_LENGTH = 70;

@@ -1,4 +1,5 @@
-// Files, delayed jobs, GET requests and webhooks are effects. test/long/app/unseen-effects.test.ts has the crashes and the rarer cases.
+// Files, delayed jobs, GET requests and webhooks are effects. test/long/app/unseen-effects.test.ts has the crashes and
+// the rarer cases.
 import { expect, test } from "vitest";
 import { runSideEffects } from "../../support/run-worker-test.ts";
 

@@ -1,4 +1,5 @@
-// The packed Holdfast in a project of each package manager, in its current version and default mode. This needs the registry.
+// The packed Holdfast in a project of each package manager, in its current version and default mode. This needs the
+// registry.
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

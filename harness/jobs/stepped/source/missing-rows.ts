@@ -1,4 +1,5 @@
-// Explains a first job that found no row to work on, which is the usual reason why it fails or does nothing, and drafts the missing seed.
+// Explains a first job that found no row to work on, which is the usual reason why it fails or does nothing, and drafts
+// the missing seed.
 import pg from "pg";
 import { redactAndTruncate, redactSecrets } from "../../../core/secrets.ts";
 import type { JournaledDatabase } from "../../../service/data/journaled-database.ts";
@@ -56,7 +57,10 @@ function makeSample({ name, type, category, firstLabel }: Column): string {
 
 const quoteName = (name: string): string => (/^[a-z]+(_[a-z]+)+$|^id$/.test(name) ? name : pg.escapeIdentifier(name));
 
-/** Drafts the INSERTs of a table's rows, after those of the rows that they refer to. @param given the expressions of some columns */
+/**
+ * Drafts the INSERTs of a table's rows, after those of the rows that they refer to. @param given the expressions of
+ * some columns
+ */
 async function draftInserts(
   database: JournaledDatabase,
   table: string,

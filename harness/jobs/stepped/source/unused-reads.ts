@@ -1,4 +1,5 @@
-// Finds the GET requests that may be effects. A job that reads needs the reply, so a control run with a useless reply tells the two apart.
+// Finds the GET requests that may be effects. A job that reads needs the reply, so a control run with a useless reply
+// tells the two apart.
 import type { Checkpoint } from "../../../service/data/data.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
@@ -9,7 +10,9 @@ import { readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import type { QueuedJob } from "../../../service/queues/queued-job.ts";
 
 const MARKER = "useless-reply";
-/** The first breaks a parser. The second breaks the code that reads a field, even if its client forgives invalid JSON. */
+/**
+ * The first breaks a parser. The second breaks the code that reads a field, even if its client forgives invalid JSON.
+ */
 const USELESS_REPLIES = [MARKER, "null"];
 /** A route with such a name may be an effect even if the job checks its reply. */
 const SENDING_ROUTE = /\/(send|trigger|notify)[^/]*$/i;
@@ -58,7 +61,10 @@ async function runWithReply(deployment: Deployment, run: FirstRun, route: string
   return await describeRun(deployment, run);
 }
 
-/** Call this after the job's first run. The returned function runs the controls, and lists the routes whose reply made no difference. */
+/**
+ * Call this after the job's first run. The returned function runs the controls, and lists the routes whose reply made
+ * no difference.
+ */
 export async function planReadControls(deployment: Deployment, run: FirstRun): Promise<() => Promise<string[]>> {
   const { stubs } = deployment.player;
   const routes = new Set(stubs.received.filter((call) => mayBeEffect(call) && !stubs.isDeclared(call)).map(nameCall));
