@@ -80,9 +80,9 @@ try {
       "test/unit/harness/results/store.test.ts",
       "test/unit/harness/core/folders.test.ts",
       "test/unit/harness/lock/worker/lock-worker.test.ts",
-      "test/long/redis-find.test.ts",
+      "test/long/redis/find.test.ts",
     ]);
-    const file = "test/gate/cli.test.ts";
+    const file = "test/gate/cli/arguments-and-exit-codes.test.ts";
     const titles = ["an --out folder that cannot be created", "failures to write output"];
     // Vitest passes if a filter selects no test.
     for (const title of titles)

@@ -69,7 +69,7 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
 
 /**
  * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the oldest release and
- * for two that together have every kind of file. test/long/released-programs.test.ts runs those of the other releases.
+ * for two that together have every kind of file. test/long/compatibility/released-programs.test.ts runs those of the other releases.
  */
 const GATE_RELEASES = ["acc76cc", "763a7a41", LATEST_RELEASE];
 export const isLongTier = process.env.HOLDFAST_TEST_TIER === "long";

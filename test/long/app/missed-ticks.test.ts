@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { project } from "../../gate/virtual-project.ts";
+import { project } from "../../support/virtual-project.ts";
 
 const OPTIONS = ["--due", "@hourly", "--postgres", "reminders.sql", "--effect", "reminded (\\d+)", "--workers", "1"];
 const run = (way: string, ...more: string[]) =>

@@ -1,0 +1,43 @@
+// Each fix that the worker test prints repairs the worker that it was printed for, and is not printed for a decoy.
+import { describe, test, vi } from "vitest";
+import { runWorkerTest } from "../../support/run-worker-test.ts";
+
+vi.setConfig({ testTimeout: 900_000 });
+
+describe.each([
+  ["marker", "worker-kill", "mark the job as done after its call"],
+  ["marker", "provider-error", "mark the job as done after its call"],
+  ["postpone", "worker-kill", "job.moveToDelayed"],
+  ["release", "provider-error", "Release the job's lock"],
+  ["releaseOrSkip", "provider-error", "in a `finally` block"],
+  ["attempts", "provider-error", "`attempts` and `backoff`"],
+  ["throws", "provider-error", "Throw when the call fails"],
+  ["awaits", "worker-kill", "Await the call"],
+  ["closes", "worker-terminate", "worker.close().then(() => process.exit())"],
+  ["atomic", "worker-kill", "one MULTI or Lua script"],
+])("the advice '%s' under %s", (name, fault, advice) => {
+  function run(form) {
+    const retries = `${name} ${form}` === "attempts broken" ? ["--job-options", "{}"] : [];
+    const options = ["--bullmq", "mail", "--only-faults", fault, "--background-within", "600ms", ...retries];
+    return runWorkerTest(options, `node advised.mjs ${name} ${form}`);
+  }
+
+  test("is printed for the defect", async ({ expect }) => {
+    const { exitCode, result, text } = await run("broken");
+    expect([exitCode, result.findings[0]?.story.fix], text).toEqual([1, expect.stringContaining(advice)]);
+  });
+
+  test("repairs it", async ({ expect }) => {
+    const { exitCode, text } = await run("fixed");
+    expect(exitCode, text).toBe(0);
+  });
+
+  // A repeated write is the cause itself, so that advice can have no decoy.
+  if (name !== "atomic")
+    test("is not printed for the decoy", async ({ expect }) => {
+      const { exitCode, result, text } = await run("decoy");
+      // The decoy for `closes` does not await its calls, which another rule sees.
+      const fix = name === "closes" ? expect.stringContaining("Await the call") : undefined;
+      expect([exitCode, result.findings[0].story.fix], text).toEqual([1, fix]);
+    });
+});

@@ -1,0 +1,3 @@
+import { MODES, testModes } from "../../fixtures/hopeless/modes.ts";
+
+testModes(MODES.virtual);
