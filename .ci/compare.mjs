@@ -42,27 +42,57 @@ mkdirSync(join(out, "baseline"), { recursive: true });
 const steps = [];
 
 step("Performance of the lock, base and head interleaved", "turns-lock", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, ...tolerance],
+  "compare",
+  "--run",
+  values.base,
+  head,
+  "--pairs",
+  pairs,
+  "--round",
+  round,
+  ...tolerance,
   "--common",
   "lock --rate 6000 --faults none --job-time constant(2ms) --workers 2 --lock set-nx",
 ]);
 step("Performance of convergence, base and head interleaved", "turns-converge", [
-  ...["compare", "--run", values.base, head, "--pairs", pairs, "--round", round, ...tolerance],
+  "compare",
+  "--run",
+  values.base,
+  head,
+  "--pairs",
+  pairs,
+  "--round",
+  round,
+  ...tolerance,
   "--common",
   "converge --crdt document --threads 1",
-  ...["--threshold", "schedules=5"],
+  "--threshold",
+  "schedules=5",
 ]);
 
 const lock =
   values.lock === undefined
     ? step("Safety of the lock under faults", "lock", [
-        ...["lock", "--workers", "4", "--rate", "1200", "--seed", seed],
+        "lock",
+        "--workers",
+        "4",
+        "--rate",
+        "1200",
+        "--seed",
+        seed,
         ...(values.short ? ["--duration", "4s", "--rounds", "1"] : []),
       ])
     : real(values.lock);
 const converge = step("Convergence", "converge", [
-  ...["converge", "--crdt", "document", "--seed", seed, "--threads", "2"],
-  ...["--schedules", values.short ? "1000" : "500000"],
+  "converge",
+  "--crdt",
+  "document",
+  "--seed",
+  seed,
+  "--threads",
+  "2",
+  "--schedules",
+  values.short ? "1000" : "500000",
 ]);
 
 // The same seed, so correctness can be held against it even where an option came or went.

@@ -29,7 +29,17 @@ export function mergeSimulationResults(
   const { schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment } = whole;
   const leftOut = members.flatMap(({ simulation, leftOut = [] }) => leftOut.map((text) => ({ simulation, text })));
   return {
-    ...{ schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment },
+    schema,
+    kind,
+    id,
+    startedAt,
+    durationMs,
+    seed,
+    argv,
+    config,
+    replay,
+    tool,
+    environment,
     simulation: whole.simulation,
     mode: "search",
     shard: whole.shard,

@@ -25,9 +25,17 @@ function listLaunchers(hasPrivateNetwork: boolean): NamespaceLauncher[] {
   // A container that masks parts of /proc cannot mount a new one. Its processes are apart from the machine's anyway.
   return owners.flatMap(({ user, last }) =>
     [OWN_PROCESSES, []].map((processes) => (setup: string) => [
-      ...["unshare", ...user, ...processes, ...(hasPrivateNetwork ? ["--net"] : []), "--ipc", "--mount", "sh", "-c"],
+      "unshare",
+      ...user,
+      ...processes,
+      ...(hasPrivateNetwork ? ["--net"] : []),
+      "--ipc",
+      "--mount",
+      "sh",
+      "-c",
       `(set -e; PATH=$PATH:/usr/sbin:/sbin\n${setup}\n)\n[ $? = 0 ] && cd "$PWD" && "$@"; exit`,
-      ...["sh", ...last],
+      "sh",
+      ...last,
     ]),
   );
 }

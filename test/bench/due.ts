@@ -28,8 +28,23 @@ async function compare(how: string, ...flags: string[]): Promise<Figure> {
 /** Tests a scheduled job in virtual time, and resolves with the time to the verdict in seconds. */
 async function runJob(cron: string, periodMs: number, flags: readonly string[]): Promise<number> {
   const { result, seconds } = await harness(PROGRAMS, [
-    ...["app", "--virtual", "--due", cron, "--effect", "report sent", "--guarantee", "at-most-once", ...flags],
-    ...["--schedules", String(sized(200, 3)), "--env", `PERIOD_MS=${periodMs}`, "--", "node", "cron.mjs", "claims"],
+    "app",
+    "--virtual",
+    "--due",
+    cron,
+    "--effect",
+    "report sent",
+    "--guarantee",
+    "at-most-once",
+    ...flags,
+    "--schedules",
+    String(sized(200, 3)),
+    "--env",
+    `PERIOD_MS=${periodMs}`,
+    "--",
+    "node",
+    "cron.mjs",
+    "claims",
   ]);
   if (result.status !== "passed") throw new Error(`The run should have passed: ${result.statusReason}`);
   return seconds;

@@ -13,8 +13,18 @@ export const BASE = process.env.HOLDFAST_BENCH_BASE;
 
 /** Parse Server starts as in examples/services/parse-server. */
 const RECIPE = [
-  ...["--virtual", "--cores", "1", "--postgres", "empty", "--request", "POST /parse/classes/Order"],
-  ...["--header", "X-Parse-Application-Id: shop", "--data", '{"number":"{id}"}', "--"],
+  "--virtual",
+  "--cores",
+  "1",
+  "--postgres",
+  "empty",
+  "--request",
+  "POST /parse/classes/Order",
+  "--header",
+  "X-Parse-Application-Id: shop",
+  "--data",
+  '{"number":"{id}"}',
+  "--",
   "node node_modules/parse-server/bin/parse-server --appId shop --masterKey test --allowClientClassCreation true --databaseURI $DATABASE_URL",
 ];
 

@@ -104,7 +104,8 @@ export const recording: Benchmark = {
       const run = await harness(project, [
         "app",
         ...flags,
-        ...["--allow-write", "."],
+        "--allow-write",
+        ".",
         "--postgres",
         "schema.sql",
         "--tests",

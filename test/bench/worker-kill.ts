@@ -22,7 +22,12 @@ async function measureStuckCronLock(): Promise<Figure> {
   const atMost = 0.4;
   const args = [
     ..."app --listen 0 --due 3s --guarantee at-most-once --env PERIOD_MS=3000".split(" "),
-    ...["--effect", "report sent", "--", "node", fixture("virtual/cron.mjs"), "two-steps"],
+    "--effect",
+    "report sent",
+    "--",
+    "node",
+    fixture("virtual/cron.mjs"),
+    "two-steps",
   ];
   const own = await harness(cwd, args);
   match(own.result.statusReason, /TTL/);

@@ -8,8 +8,16 @@ export async function recordRedelivery({ work, find }: Recorder): Promise<void> 
   for (const name of ["add.js", "job.js"])
     cpSync(join(thisPackage, "test/compatibility/programs/redelivery", name), join(work, "jobs", name));
   await find(REDELIVERY, [
-    ...["app", "--seed", "7", "--only-faults", "redeliver"],
-    ...["--start", "node jobs/add.js {id}", "--", "node", "jobs/job.js"],
+    "app",
+    "--seed",
+    "7",
+    "--only-faults",
+    "redeliver",
+    "--start",
+    "node jobs/add.js {id}",
+    "--",
+    "node",
+    "jobs/job.js",
   ]);
   // Newer releases store the search in a subfolder of the run.
   const search = join(work, REDELIVERY, "redeliver");
@@ -21,9 +29,24 @@ export async function recordCrashSteps({ work, find }: Recorder): Promise<void> 
   const worker = "jobs/crash-queue.mjs";
   cpSync(join(thisPackage, "test/fixtures/app/crash-queue.mjs"), join(work, worker));
   await find(CRASH_STEPS, [
-    ...["app", "--seed", "7", "--workers", "1", "--only-faults", "worker-kill", "--guarantee", "at-least-once"],
-    ...["--effect", "sent invoice (\\S+)", "--env", "WAY=two commands"],
-    ...["--start", `node ${worker} {id}`, "--", "node", worker],
+    "app",
+    "--seed",
+    "7",
+    "--workers",
+    "1",
+    "--only-faults",
+    "worker-kill",
+    "--guarantee",
+    "at-least-once",
+    "--effect",
+    "sent invoice (\\S+)",
+    "--env",
+    "WAY=two commands",
+    "--start",
+    `node ${worker} {id}`,
+    "--",
+    "node",
+    worker,
   ]);
 }
 

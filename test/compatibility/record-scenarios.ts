@@ -5,8 +5,19 @@ import { KNOWN_FINDINGS, KNOWN_RUN, SIMULATED, WARM } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
 const search = (schema: string, server: string): string[] => [
-  ...["app", "--virtual", "--seed", "7", "--cores", "1", "--scenario", "scenario/coupon.scenario.mjs"],
-  ...["--postgres", `scenario/${schema}`, "--", "node", `scenario/${server}`],
+  "app",
+  "--virtual",
+  "--seed",
+  "7",
+  "--cores",
+  "1",
+  "--scenario",
+  "scenario/coupon.scenario.mjs",
+  "--postgres",
+  `scenario/${schema}`,
+  "--",
+  "node",
+  `scenario/${server}`,
 ];
 
 /** Stores the example of `harness init scenario`, a counterexample for each property, and the race as a known finding. */
@@ -35,15 +46,15 @@ export async function recordWarmSearches({ work, find }: Recorder): Promise<void
   await find(join(WARM, "scenario-race"), [...scenario, ...race]);
   await find(join(WARM, "tests-race"), ["app", "--seed", "7", "--tests", `node ${tests}`, ...race]);
   await find(join(WARM, "scenario-half-done"), [
-    ...[
-      ...scenario,
-      "--only-faults",
-      "reset,reset-after-apply",
-      "--recover-within",
-      "1s",
-      "--postgres",
-      "scenario/many-uses.sql",
-    ],
-    ...["--", "node", "scenario/no-transaction.mjs"],
+    ...scenario,
+    "--only-faults",
+    "reset,reset-after-apply",
+    "--recover-within",
+    "1s",
+    "--postgres",
+    "scenario/many-uses.sql",
+    "--",
+    "node",
+    "scenario/no-transaction.mjs",
   ]);
 }

@@ -50,8 +50,14 @@ export async function recordServices({ work, harness, store, find }: Recorder): 
 /** Stores a missed and a repeated tick in virtual time, and a repeated tick on real processes. */
 export async function recordScheduledJobs({ find }: Recorder): Promise<void> {
   const cron = (fault: string, way: string) => [
-    ...["--effect", "report sent", "--only-faults", fault],
-    ...["--", "node", "service/cron.mjs", way],
+    "--effect",
+    "report sent",
+    "--only-faults",
+    fault,
+    "--",
+    "node",
+    "service/cron.mjs",
+    way,
   ];
   const nightly = [...search, "--due", "0 0 * * *"];
   await find(join(SIMULATED, "due-missed"), [...nightly, ...cron("worker-kill", "claims")]);

@@ -19,7 +19,12 @@ async function runWorker(recipe: Recipe, fault: string, bin: string) {
   const options = [
     ...`app --json --quiet --listen 0 --only-faults ${fault} --guarantee ${recipe.guarantee}`.split(" "),
     ...(fault === "redeliver" ? [] : ["--workers", "1", "--jobs", "1"]),
-    ...["--out", out, "--env", `RECIPE=${JSON.stringify(recipe)}`, "--start", "node worker.mjs {id}"],
+    "--out",
+    out,
+    "--env",
+    `RECIPE=${JSON.stringify(recipe)}`,
+    "--start",
+    "node worker.mjs {id}",
     ...(recipe.store === "redis"
       ? ["--effect-http", "path"]
       : ["--postgres", "schema.sql", "--effect-sql", "SELECT id FROM receipts"]),

@@ -104,16 +104,23 @@ const shapes: readonly (readonly string[])[] = [
 ];
 
 const common = [
-  ...["--duration", "1s", "--rounds", "1", "--rate", "600", "--job-time", "constant(50ms)", "--workers", "2"],
-  ...[
-    "--visibility",
-    "500ms",
-    "--ttl",
-    "1500ms",
-    "--ack",
-    "after",
-    "--skip-tests=plain-handler,trials,search,benchmarks",
-  ],
+  "--duration",
+  "1s",
+  "--rounds",
+  "1",
+  "--rate",
+  "600",
+  "--job-time",
+  "constant(50ms)",
+  "--workers",
+  "2",
+  "--visibility",
+  "500ms",
+  "--ttl",
+  "1500ms",
+  "--ack",
+  "after",
+  "--skip-tests=plain-handler,trials,search,benchmarks",
 ];
 
 /** One run with faults drawn from its seed. */

@@ -74,7 +74,8 @@ export async function explainRejectedRun(
   if (!(error instanceof NothingToCheckError) || hasOtherPlans || !isNetworkIsolated()) return error;
   const request = {
     plan: buildAppPlanFromOptions({ ...values, workers: 1 }, command, chooseAppRunMode({})),
-    ...{ postgres: values.postgres, redisBin: values.redisBin },
+    postgres: values.postgres,
+    redisBin: values.redisBin,
     commandLine: replayCommand("app", appOptionTable, options, {}) + formatProgramArguments(command),
   };
   return await (await import("./suggest-queue.ts"))

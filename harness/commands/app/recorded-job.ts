@@ -34,7 +34,11 @@ export async function withRecordedJob<Outcome>(
   const redisEnv = await surroundings.clock?.makeRedisEnvironment(redis).catch(() => undefined);
   const deployment = await Deployment.open(
     {
-      ...{ plan, cwd, signal, redis, redisEnv },
+      plan,
+      cwd,
+      signal,
+      redis,
+      redisEnv,
       clock: redisEnv && surroundings.clock,
       listen: request.listen ?? (await chooseExtraPort()),
       backgroundWindowMs: plan.backgroundWithinMs ?? JOB_END_IDLE_MS,

@@ -64,7 +64,12 @@ export async function suggestQueue(
     io.progress.update({ phase: "starting the program, to see its queues", elapsedMs: 0 });
     const started = await Deployment.open(
       {
-        ...{ plan, cwd, signal, supervisor, listen: undefined, backgroundWindowMs: 0 },
+        plan,
+        cwd,
+        signal,
+        supervisor,
+        listen: undefined,
+        backgroundWindowMs: 0,
         redis: await findRedis({ redisBin, supervisor }),
         outputFolder: join(makeSupervisedTempFolder(supervisor), "output"),
         openSurroundings: () => openAppTestEnvironment(wanted, owner, io),

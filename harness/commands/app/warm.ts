@@ -175,7 +175,12 @@ async function withRunner<Result>(
     plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario ?? (jobPair && JOB_PAIR_SCENARIO)));
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new RealTimeRunner(source, {
-    ...{ ...own, plan, cwd, signal, listen, tell },
+    ...own,
+    plan,
+    cwd,
+    signal,
+    listen,
+    tell,
     redis: await run.findRedis({ redisBin }),
     supervisor: await run.supervisor(),
     outputFolder: join(run.folder.path, "output"),

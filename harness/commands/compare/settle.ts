@@ -68,8 +68,12 @@ function shorten(options: readonly string[], stored: RunResult, { metrics }: Com
     metrics.some((figure) => figure.metric === "fullLoad" && isUnclear(figure));
   return [
     ...withoutOptions(options, ["--rounds", "--duration"]),
-    ...["--rounds", "1", "--duration", formatDurationMs(stored.plan.roundMs)],
-    ...["--skip-tests", `plain-handler,trials,search${needsThroughput ? "" : ",throughput"}`],
+    "--rounds",
+    "1",
+    "--duration",
+    formatDurationMs(stored.plan.roundMs),
+    "--skip-tests",
+    `plain-handler,trials,search${needsThroughput ? "" : ",throughput"}`,
   ];
 }
 

@@ -304,7 +304,10 @@ function listFindings(
 ): Finding[] {
   const context = { plan, library: seen.library, steps: seen.crashSteps?.steps ?? [] };
   const locate = (fault: StagedFault | null) => ({
-    ...{ arm: "app", count: 1, evidence: [], fault },
+    arm: "app",
+    count: 1,
+    evidence: [],
+    fault,
     trial: trials.find((trial) => trial.fault === fault)?.id,
     replay: fault ? replayAll?.replace("harness app", `harness app --only-faults ${fault}`) : replay,
   });
@@ -317,7 +320,10 @@ function listFindings(
     }),
   );
   const ofChecks = seen.checkFailures.map(({ check, fault, message, lines }) => ({
-    ...{ ...locate(fault), check, property: check, class: CHECK_CLASSES[check] },
+    ...locate(fault),
+    check,
+    property: check,
+    class: CHECK_CLASSES[check],
     message: `${formatJobTitle(CHECK_CLASSES[check], fault ? getSituation(fault).when : undefined)}.`,
     story: { timeline: [], notes: [message, ...lines] },
   }));
@@ -385,7 +391,9 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
       status: verdictOf(properties),
       statusReason: explainVerdict(timed, plan, own, findings),
     }),
-    ...{ properties, redelivery, crashSteps },
+    properties,
+    redelivery,
+    crashSteps,
     findings: [...findings, ...timed.findings],
     trials: [...timedTrials, ...trials],
     worker: {

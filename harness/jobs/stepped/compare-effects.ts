@@ -90,7 +90,9 @@ export class EffectComparer {
     const listNames = ({ effects }: Snapshot) => String(effects.map(({ identity }) => identity).sort());
     this.hasStableNames &&= listNames(finished) === listNames(control);
     const toOutcome = ({ effects, timeMs }: Snapshot): Outcome => ({
-      ...{ tables: toTables(effects), answers: [], tookMs: 0 },
+      tables: toTables(effects),
+      answers: [],
+      tookMs: 0,
       clock: { fromMs, untilMs: timeMs },
     });
     for (const field of findVolatileFields([[finished, control].map(toOutcome)])) this.noise.add(field);

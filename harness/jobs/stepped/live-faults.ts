@@ -165,7 +165,9 @@ export async function failEachCall(
     calls.findIndex(({ identity }) => isSameRoute(identity, call.identity)) === index ? { ...call, index } : [],
   );
   const runs: CallFault[] = calls.map((_, index) => ({
-    ...{ fault, index, lasts: fault === "error" },
+    fault,
+    index,
+    lasts: fault === "error",
     minMs: fault === "error" && firsts.some((first) => first.index === index) ? MIN_OUTAGE_MS : 0,
   }));
   for (const { identity, call, providerKey, index } of firsts) {

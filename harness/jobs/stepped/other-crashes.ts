@@ -49,7 +49,9 @@ export const toState = (
   effects: JobEffect[],
   changed: string[] = [],
 ): CrashState => ({
-  ...{ command, snapshot, changed },
+  command,
+  snapshot,
+  changed,
   effectsBefore: effects,
   effectsAfter: effects,
 });

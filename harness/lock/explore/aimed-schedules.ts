@@ -54,7 +54,9 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
   const refusals: Fault = { name: "redis-oom", forMs: 2 * TTL_MS, when: faultStartAt(0) };
   yield* withFaultsAtCommands(holder, schedule, nodes);
   const single = [
-    ...[clockStep(rival, 60_000, SOON), clockStep(worker, -60_000, SOON), refusals],
+    clockStep(rival, 60_000, SOON),
+    clockStep(worker, -60_000, SOON),
+    refusals,
     ...serverLosses(worker, nodes),
   ];
   for (const fault of single) yield { ...schedule, faults: [fault] };

@@ -311,7 +311,11 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const isRace = trial.mode === "interleaved" || trial.mode === "together";
     const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
     return {
-      ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH_PROPERTY] },
+      struck,
+      endMs,
+      situations: {},
+      shape: 0,
+      checked: [NO_CRASH_PROPERTY],
       ...(gap
         ? { gap }
         : hasCrashed
@@ -329,7 +333,10 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       timeline: isForReport
         ? {
             entries: entries.map((entry) => ({ ...entry, text: withLuaScriptTitles(entry.text) })),
-            ...{ faults: requests.listFaults(), hashes: [], order: [], starts: 0 },
+            faults: requests.listFaults(),
+            hashes: [],
+            order: [],
+            starts: 0,
           }
         : undefined,
     };

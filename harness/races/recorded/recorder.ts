@@ -323,7 +323,9 @@ export class Recorder {
 }
 
 export const toRequestInit = ({ method, headers, body }: HttpExchange): RequestInit => ({
-  ...{ method, headers, redirect: "manual" },
+  method,
+  headers,
+  redirect: "manual",
   body: body?.length && !isReadMethod(method) ? body : null,
 });
 

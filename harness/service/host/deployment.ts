@@ -167,8 +167,15 @@ export class Deployment {
     this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
     const { stubs } = this.player;
     this.instruments = new Instruments({
-      ...{ plan, cwd, supervisor, hasPostgres },
-      ...{ stubs, traffic, ports, onUnstubbedHost, fail },
+      plan,
+      cwd,
+      supervisor,
+      hasPostgres,
+      stubs,
+      traffic,
+      ports,
+      onUnstubbedHost,
+      fail,
     });
     ({ outside: this.outside, places: this.places } = this.instruments);
   }

@@ -45,7 +45,9 @@ export class Instruments {
     this.ports = routing.ports;
     this.hasPostgres = hasPostgres;
     this.outside = new StubRouter({
-      ...{ ...routing, folder, isNodeOnly },
+      ...routing,
+      folder,
+      isNodeOnly,
       allowed: [...(currentSandbox()?.allowed ?? (plan.allowedPorts ?? []).map((port) => `localhost:${port}`))],
       usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),

@@ -98,7 +98,12 @@ export class Processes {
       ({ name: group = options.plan.http ? "server" : "worker", workers }) =>
         workers.map((worker, index) => {
           const member: ServiceProcess = {
-            ...{ name: `${group}-${index + 1}`, group, worker, port: 0, isUp: false, ends: 0 },
+            name: `${group}-${index + 1}`,
+            group,
+            worker,
+            port: 0,
+            isUp: false,
+            ends: 0,
             kill() {
               member.isUp = false;
               void member.runner!.all[0]!.kill();
@@ -165,7 +170,9 @@ export class Processes {
     let frames: string[] = [];
     let isInStack = false;
     member.runner = startWorkers({
-      ...{ supervisor, cwd, workers: 1 },
+      supervisor,
+      cwd,
+      workers: 1,
       programOf: () => ({ ...launch, env: this.options.clock?.applyTo(launch.env) ?? launch.env }),
       logOf: () => join(outputFolder, `${name}.log`),
       hasWorked: () => this.hasStarted,

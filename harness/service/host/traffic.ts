@@ -377,7 +377,14 @@ export class TrafficProxy {
     };
     const traits: CommandTrait[] = batch ? ["postgres"] : words ? ["redis"] : [];
     const sent: ProxiedCommand = {
-      ...{ at, kind, plainKind, branch: kind, traits, words, sql: batch?.sql, atMs: this.nowMs() },
+      at,
+      kind,
+      plainKind,
+      branch: kind,
+      traits,
+      words,
+      sql: batch?.sql,
+      atMs: this.nowMs(),
       sender: sender.name,
       isInTransaction: connection.isInTransaction,
       isSerializable: connection.isSerializable,

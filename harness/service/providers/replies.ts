@@ -110,7 +110,10 @@ export const replyAsResend = (call: ReceivedCall): Response =>
 export function replyAsPostmark(call: ReceivedCall): Response {
   const body = readBody(call);
   const accept = ({ To }: Row, index = 0) => ({
-    ...{ To, MessageID: makeUuid(call, index), ErrorCode: 0, Message: "OK" },
+    To,
+    MessageID: makeUuid(call, index),
+    ErrorCode: 0,
+    Message: "OK",
     SubmittedAt: "2026-01-01T00:00:00Z",
   });
   const isBatch = readPath(call).includes("/batch");

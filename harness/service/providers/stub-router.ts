@@ -208,7 +208,8 @@ export class StubRouter {
     const variables = {
       ...Object.fromEntries(CERTIFICATE_VARIABLES.map((name) => [name, file])),
       ...Object.fromEntries(PROXY_VARIABLES.map((name) => [name, proxyUrl])),
-      ...{ NO_PROXY, no_proxy: NO_PROXY },
+      NO_PROXY,
+      no_proxy: NO_PROXY,
       ...(mail && { SMTP_HOST: LOOPBACK, SMTP_PORT: String(mail.plainPort) }),
     };
     return { variables, redirects, defaults };

@@ -65,7 +65,11 @@ function readQueue(data: QueueData, queue: BullQueue, values: ReadonlyMap<string
     // A scheduler always has past jobs, and its next one.
     if (id.startsWith("repeat:") && state !== "ready" && state !== "running") return [];
     return {
-      ...{ queue: queue.name, id, name: job.name, state, error: job.failedReason },
+      queue: queue.name,
+      id,
+      name: job.name,
+      state,
+      error: job.failedReason,
       hasFailedAfterHandler: STORING_RESULT_FRAME.test(job.stacktrace ?? ""),
       // A stalled job uses none of its attempts.
       isRedeliverable: true,

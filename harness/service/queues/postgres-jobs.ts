@@ -91,7 +91,11 @@ export const readPgBossJobs: JobReader = (data) =>
     const silentAtMs =
       job.heartbeatseconds && job.heartbeaton ? job.heartbeaton + job.heartbeatseconds * 1_000 : Infinity;
     return {
-      ...{ queue: name, id, name, addedAtMs: job.createdon, dueAtMs: startafter },
+      queue: name,
+      id,
+      name,
+      addedAtMs: job.createdon,
+      dueAtMs: startafter,
       state: state === "ready" && startafter > Math.max(data.timeMs, job.createdon) ? "delayed" : state,
       error: hasFailed ? String(reason) : undefined,
       isRedeliverable: job.retrycount + Number(job.state === "retry") < job.retrylimit,
@@ -139,7 +143,13 @@ export const readBullmqRows: JobReader = (data) =>
         id,
       ]);
     return {
-      ...{ queue, id, name, state, addedAtMs, error: job.failed_reason ?? undefined, isRedeliverable: true },
+      queue,
+      id,
+      name,
+      state,
+      addedAtMs,
+      error: job.failed_reason ?? undefined,
+      isRedeliverable: true,
       dueAtMs: state === "delayed" ? job.process_at_ms : addedAtMs,
       ...(state === "running" && {
         claim: job.lock_token ?? undefined,
@@ -183,7 +193,12 @@ export const readGraphileJobs: JobReader = (data) =>
     const name = job.task_identifier ?? `task ${job.task_id}`;
     const waiting = dueAtMs > Math.max(data.timeMs, job.created_at) ? "delayed" : "ready";
     return {
-      ...{ queue: name, id, name, addedAtMs: job.created_at, dueAtMs, error: job.last_error ?? undefined },
+      queue: name,
+      id,
+      name,
+      addedAtMs: job.created_at,
+      dueAtMs,
+      error: job.last_error ?? undefined,
       state: lockedAtMs !== null ? "running" : attempts < maxAttempts ? waiting : "failed",
       isRedeliverable: attempts + Number(lockedAtMs === null) < maxAttempts,
       ...(lockedAtMs !== null && {

@@ -40,10 +40,20 @@ test("a pass that rests on assumptions is UNKNOWN, and the printed options settl
   const run = (...more) =>
     startHarness(
       [
-        ...["app", "--bullmq", "mail", "--only-faults", "provider-reply-lost", "--out", folderForTest()],
+        "app",
+        "--bullmq",
+        "mail",
+        "--only-faults",
+        "provider-reply-lost",
+        "--out",
+        folderForTest(),
         ...QUICK,
         ...more,
-        ...["--", "node", "mailer.mjs", "plain", "key"],
+        "--",
+        "node",
+        "mailer.mjs",
+        "plain",
+        "key",
       ],
       "test/fixtures/jobs",
     );

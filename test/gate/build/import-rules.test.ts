@@ -117,7 +117,13 @@ let violations: Violation[];
 
 async function cruise(): Promise<Violation[]> {
   const { stdout } = await execa({ cwd: house, reject: false, preferLocal: true, localDir: root })("depcruise", [
-    ...["--config", ".dependency-cruiser.cjs", "--output-type", "json", "harness", "workloads", "reports"],
+    "--config",
+    ".dependency-cruiser.cjs",
+    "--output-type",
+    "json",
+    "harness",
+    "workloads",
+    "reports",
   ]);
   const { summary } = JSON.parse(stdout) as { summary: { totalCruised: number; violations: Violation[] } };
   expect(summary.totalCruised).toBeGreaterThanOrEqual(Object.keys(sound).length);

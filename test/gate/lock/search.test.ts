@@ -19,8 +19,12 @@ test("the lock search finds a release that does not check the lock's owner, and 
 });
 
 const mendable = (mistake) => [
-  ...["--lock", resolve("test/fixtures/locks/mendable.mjs"), "--seed", "1"],
-  ...["--call", `withLock(name, ttlMs, work, { mistake: "${mistake}" })`],
+  "--lock",
+  resolve("test/fixtures/locks/mendable.mjs"),
+  "--seed",
+  "1",
+  "--call",
+  `withLock(name, ttlMs, work, { mistake: "${mistake}" })`,
 ];
 
 test("a lock whose key contains the host name fails across two hosts, in the search and in simulated and real replays", async () => {

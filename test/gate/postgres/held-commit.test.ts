@@ -40,7 +40,9 @@ async function send(statement, isHeld) {
         release();
       });
     },
-    ...{ arriving() {}, replying() {}, closed() {} },
+    arriving() {},
+    replying() {},
+    closed() {},
   };
   const dial = (client) => {
     const socket = net.connect(socketIn(server.folder));

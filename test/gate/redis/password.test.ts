@@ -14,7 +14,12 @@ test("a default lock run's servers refuse a client without the password", async 
   const context = { cwd: process.cwd(), argv: [], file: undefined };
   const { plan } = await makeLockRequest(resolveOptions(lockOptionTable, []), context);
   const servers = await startRunServers({
-    ...{ plan, supervisor, runId, keyPrefix: "", externalServers: [], environment: { env: {}, smallDisk: false } },
+    plan,
+    supervisor,
+    runId,
+    keyPrefix: "",
+    externalServers: [],
+    environment: { env: {}, smallDisk: false },
     redis: await findRedis({ supervisor }),
     temporaryFolder: makeSupervisedTempFolder(supervisor),
   });

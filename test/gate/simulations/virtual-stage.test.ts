@@ -933,7 +933,11 @@ describe("simulated Redis error faults", () => {
   test("each recorded Redis command is tagged with the traits, such as 'write', that decide which error faults apply to it", async () => {
     const { commands } = await runProgram(code, { order: { keeps: "timeline" } });
     expect(commands.slice(2).map(({ traits }) => String(traits))).toEqual([
-      ...["redis", "redis,write", "redis,write,memory", "redis,write,memory", "redis,hash"],
+      "redis",
+      "redis,write",
+      "redis,write,memory",
+      "redis,write,memory",
+      "redis,hash",
     ]);
   });
 

@@ -3,9 +3,30 @@ import { project } from "../../support/virtual-project.ts";
 
 const runCron = (due: string, periodMs: number, way: string, part = "") =>
   project().harness([
-    ...["app", "--virtual", "--json", "--seed", "1", "--schedules", "3", "--cores", "1", "--bail"],
-    ...["--due", due, "--effect", "report sent", "--guarantee", "at-most-once"],
-    ...["--env", `PERIOD_MS=${periodMs}`, "--env", `PART=${part}`, "--", "node", "cron.mjs", way],
+    "app",
+    "--virtual",
+    "--json",
+    "--seed",
+    "1",
+    "--schedules",
+    "3",
+    "--cores",
+    "1",
+    "--bail",
+    "--due",
+    due,
+    "--effect",
+    "report sent",
+    "--guarantee",
+    "at-most-once",
+    "--env",
+    `PERIOD_MS=${periodMs}`,
+    "--env",
+    `PART=${part}`,
+    "--",
+    "node",
+    "cron.mjs",
+    way,
   ]);
 
 describe("a cron job that is simulated for a whole month", { timeout: 300_000 }, () => {

@@ -101,9 +101,28 @@ describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
 
 const runQueue = (leaseMs: number, fault: string, ...flags: string[]) =>
   project().harness([
-    ...["app", "--virtual", "--json", "--seed", "1", "--schedules", "12", "--bail", "--only-faults", fault],
-    ...["--start", "node leases.mjs {id}", "--effect", "sent invoice (\\S+)", "--guarantee", "at-least-once"],
-    ...["--env", `LEASE_MS=${leaseMs}`, ...flags, "--", "node", "leases.mjs"],
+    "app",
+    "--virtual",
+    "--json",
+    "--seed",
+    "1",
+    "--schedules",
+    "12",
+    "--bail",
+    "--only-faults",
+    fault,
+    "--start",
+    "node leases.mjs {id}",
+    "--effect",
+    "sent invoice (\\S+)",
+    "--guarantee",
+    "at-least-once",
+    "--env",
+    `LEASE_MS=${leaseMs}`,
+    ...flags,
+    "--",
+    "node",
+    "leases.mjs",
   ]);
 
 describe("late job redelivery in virtual time", { timeout: 300_000 }, () => {

@@ -3,11 +3,28 @@ import { project } from "../../support/virtual-project.ts";
 
 const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
   project().harness([
-    ...["app", "--virtual", "--json", "--seed", "1", "--schedules", "12", "--cores", "1", "--bail"],
-    ...["--only-faults", "worker-terminate", "--start", "node long-job.mjs {id}"],
-    ...["--effect", `${effect} (\\S+)`, "--guarantee", guarantee],
+    "app",
+    "--virtual",
+    "--json",
+    "--seed",
+    "1",
+    "--schedules",
+    "12",
+    "--cores",
+    "1",
+    "--bail",
+    "--only-faults",
+    "worker-terminate",
+    "--start",
+    "node long-job.mjs {id}",
+    "--effect",
+    `${effect} (\\S+)`,
+    "--guarantee",
+    guarantee,
     ...variables.flatMap((variable) => ["--env", variable]),
-    ...["--", "node", "long-job.mjs"],
+    "--",
+    "node",
+    "long-job.mjs",
   ]);
 
 describe("graceful worker shutdown in virtual time", { timeout: 300_000 }, () => {

@@ -77,8 +77,16 @@ describe.skipIf(bin === undefined)("counting job effects as PostgreSQL rows with
 describe.skipIf(bin === undefined)("the PostgreSQL server that harness app starts", { timeout: 1_800_000 }, () => {
   const service = ["node", fixture("rows.mjs")];
   const orders = [
-    ...["--postgres", fixture("virtual/schema.sql"), "--effect-sql", "SELECT url FROM orders"],
-    ...["--request", "POST /orders/{id}", "--workers", "1", "--jobs", "10"],
+    "--postgres",
+    fixture("virtual/schema.sql"),
+    "--effect-sql",
+    "SELECT url FROM orders",
+    "--request",
+    "POST /orders/{id}",
+    "--workers",
+    "1",
+    "--jobs",
+    "10",
   ];
 
   test.concurrent("supports TLS and concurrent statements, and a connection pool recovers from its restart", async ({

@@ -6,8 +6,13 @@ const base = ["--topology", "cluster", "--rounds", "1", "--workers", "2", "--see
 test("on Redis Cluster, a failover that loses an unreplicated lock is reported as a mutual exclusion violation", async () => {
   const longJobs = ["--job-time", "constant(8s)", "--ttl", "30s", "--visibility", "1s", "--concurrency", "64"];
   const { result } = await runLock([
-    ...[...base, ...longJobs, "--duration", "4s"],
-    ...[ROUNDS_ONLY, "--faults", "redis-failover(at=0.2s, lag=1.5s)"],
+    ...base,
+    ...longJobs,
+    "--duration",
+    "4s",
+    ROUNDS_ONLY,
+    "--faults",
+    "redis-failover(at=0.2s, lag=1.5s)",
   ]);
   expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
   const overlaps = result.findings.filter(({ check, arm }) => check === "exclusion" && arm === "set-nx");

@@ -6,8 +6,18 @@ import { type LockRun, ROUNDS_ONLY, runLock } from "../../support/run-harness.ts
 
 /** Options for a run of one short round. */
 const quick = (jobTime: string) => [
-  ...["--rounds", "1", "--duration", "2s", "--workers", "2", "--rate", "600", "--job-time", `constant(${jobTime})`],
-  ...["--visibility", "500ms"],
+  "--rounds",
+  "1",
+  "--duration",
+  "2s",
+  "--workers",
+  "2",
+  "--rate",
+  "600",
+  "--job-time",
+  `constant(${jobTime})`,
+  "--visibility",
+  "500ms",
 ];
 
 function eventsOf({ folder }: LockRun, arm: string): HistoryEvent[] {

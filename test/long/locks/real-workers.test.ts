@@ -44,9 +44,27 @@ describe("harness lock with BullMQ", () => {
   test("a paused worker's job stalls and runs twice when BullMQ's own lock is the only protection", async () => {
     const queue = "bullmq(lockDurationMs=1s, stalledIntervalMs=300ms)";
     const { result, folder } = await runLock([
-      ...["--lock", "bullmq", "--queue", queue, "--ttl", "1s", "--workers", "2", "--rate", "600", "--rounds", "1"],
-      ...["--job-time", "constant(600ms)", "--duration", "6s", "--seed", "1"],
-      ...[ROUNDS_ONLY, "--faults", "worker-stop(at=1s, for=3s, target=worker:1)"],
+      "--lock",
+      "bullmq",
+      "--queue",
+      queue,
+      "--ttl",
+      "1s",
+      "--workers",
+      "2",
+      "--rate",
+      "600",
+      "--rounds",
+      "1",
+      "--job-time",
+      "constant(600ms)",
+      "--duration",
+      "6s",
+      "--seed",
+      "1",
+      ROUNDS_ONLY,
+      "--faults",
+      "worker-stop(at=1s, for=3s, target=worker:1)",
     ]);
     expect(armOf(result, "bullmq").jobs).toMatchObject({ lost: 0 });
     const history = historyOf(folder);
@@ -103,17 +121,33 @@ describe("the built-in job types of harness lock", () => {
 
   test("invoice rejects the stale fencing token of a holder that was paused past its TTL", async () => {
     const { result, folder } = await runLock([
-      ...["--job", "invoice", "--lock", "set-nx-fenced", "--ttl", "400ms", "--visibility", "300ms", "--workers", "2"],
-      ...["--keys", "1", "--rate", "300", "--job-time", "constant(60ms)", "--duration", "4s", "--rounds", "1"],
-      ...[
-        ROUNDS_ONLY,
-        "--faults",
-        "worker-stop(on=grant, nth=3, target=worker:1, for=1.5s)",
-        "--seed",
-        "5",
-        "--ack",
-        "after",
-      ],
+      "--job",
+      "invoice",
+      "--lock",
+      "set-nx-fenced",
+      "--ttl",
+      "400ms",
+      "--visibility",
+      "300ms",
+      "--workers",
+      "2",
+      "--keys",
+      "1",
+      "--rate",
+      "300",
+      "--job-time",
+      "constant(60ms)",
+      "--duration",
+      "4s",
+      "--rounds",
+      "1",
+      ROUNDS_ONLY,
+      "--faults",
+      "worker-stop(on=grant, nth=3, target=worker:1, for=1.5s)",
+      "--seed",
+      "5",
+      "--ack",
+      "after",
     ]);
     const fenced = historyOf(folder).filter(({ op, outcome }) => op === "witness" && outcome === "fenced");
     expect(fenced.length).toBeGreaterThan(0);

@@ -10,8 +10,15 @@ const RACY = ["shop_b", "shop_f", "shop_h", "shop_j"];
 
 /** This service's FOR UPDATE protects nothing outside a transaction, but can block the second request before the racing statement. */
 const BEHIND_A_LOCK = {
-  ...{ name: "shop_locked", shape: "trigger", guard: "FOR UPDATE", isMisplaced: false, transaction: "none" },
-  ...{ retries: false, value: "integer", route: "id", fixtures: "DELETE" },
+  name: "shop_locked",
+  shape: "trigger",
+  guard: "FOR UPDATE",
+  isMisplaced: false,
+  transaction: "none",
+  retries: false,
+  value: "integer",
+  route: "id",
+  fixtures: "DELETE",
 };
 
 // Which races the independent check observes depends on timing, but Holdfast must fail every service in which it observes one.

@@ -81,7 +81,7 @@ describe("ioredis", () => {
   });
 
   it("has no way to set the source address of a connection by an option", async () => {
-    const client = new Redis({ port: server.port, host: "127.0.0.1", ...{ localAddress: "127.0.1.9" } });
+    const client = new Redis({ port: server.port, host: "127.0.0.1", localAddress: "127.0.1.9" });
     onTestFinished(() => client.disconnect());
     expect(await client.client("INFO")).toMatch(/ addr=127\.0\.0\.1:/);
   });

@@ -210,8 +210,17 @@ test("in a simulation, PostgreSQL's time functions use virtual time and its rand
       print(Object.values((await query("select " + value, { types: { getTypeParser: () => String } }))[0])[0]);
     await query("select ext.uuid_generate_v4(), ext.uuid_generate_v1(), public.gen_random_uuid(), gen_random_bytes(8), gen_salt('md5'), timeofday()");`;
   expect(await printedBy('{ postgres: "./a.sql", start: "2026-03-29T00:00:00Z" }', body, files)).toEqual([
-    ...["2026-03-29 01:30:00+00", "01:30:00", "2026-03-29", "2026-03-29", "2026-03-29 01:30:00", "2026-03-30"],
-    ...["2 days", "current_date", "current_date", "t", "20"],
+    "2026-03-29 01:30:00+00",
+    "01:30:00",
+    "2026-03-29",
+    "2026-03-29",
+    "2026-03-29 01:30:00",
+    "2026-03-30",
+    "2 days",
+    "current_date",
+    "current_date",
+    "t",
+    "20",
   ]);
 });
 
@@ -254,14 +263,13 @@ test("PostgreSQL lock and statement timeouts fire in virtual time, whether set b
       print(await waits);
     }`;
   expect(await printedBy('{ postgres: "./a.sql" }', body, files)).toEqual([
-    ...[
-      ["55P03", 3],
-      ["57014", 2],
-      ["55P03", 60],
-      ["55P03", 3],
-      ["55P03", 3],
-    ],
-    ...["57014", "57P01"],
+    ["55P03", 3],
+    ["57014", 2],
+    ["55P03", 60],
+    ["55P03", 3],
+    ["55P03", 3],
+    "57014",
+    "57P01",
   ]);
 });
 

@@ -15,8 +15,24 @@ const longJobs = ["--job-time", "constant(1500ms)", "--ttl", "10s", "--visibilit
 /** client:1 can reach nodes 1, 2 and 3, and client:2 can reach nodes 3, 4 and 5, so node:3 decides who has a majority. */
 const split = "partition(a=client:1, b=node:4+node:5), partition(a=client:2, b=node:1+node:2)";
 const twoMajorities = [
-  ...["--topology", "redlock", "--lock", "redlock", "--keys", "1", "--ttl", "10s", "--on-skip", "drop"],
-  ...["--rate", "300", "--arrivals", "constant", "--job-time", "constant(600ms)", "--concurrency", "1"],
+  "--topology",
+  "redlock",
+  "--lock",
+  "redlock",
+  "--keys",
+  "1",
+  "--ttl",
+  "10s",
+  "--on-skip",
+  "drop",
+  "--rate",
+  "300",
+  "--arrivals",
+  "constant",
+  "--job-time",
+  "constant(600ms)",
+  "--concurrency",
+  "1",
 ];
 const sentinel = ["--topology", "sentinel", "--rate", "300"];
 
@@ -98,8 +114,19 @@ export const demonstrations: readonly Demonstration[] = [
     fault: "old primary on the small side",
     plan: "partition(a=node:1, b=node:2+node:3+sentinel:1+sentinel:2+sentinel:3, at=300ms), refuse(target=client:2-node:1, at=300ms)",
     options: [
-      ...[...sentinel, "--duration", "6s", "--visibility", "1s", "--ttl", "10s", "--keys", "2"],
-      ...["--on-skip", "drop", "--job-time", "constant(500ms)"],
+      ...sentinel,
+      "--duration",
+      "6s",
+      "--visibility",
+      "1s",
+      "--ttl",
+      "10s",
+      "--keys",
+      "2",
+      "--on-skip",
+      "drop",
+      "--job-time",
+      "constant(500ms)",
     ],
   },
   { fault: "worker-stop", plan: "worker-stop(at=1s, for=500ms, target=worker:1)" },
@@ -111,8 +138,20 @@ export const demonstrations: readonly Demonstration[] = [
 ];
 
 export const usual = [
-  ...["--duration", "2s", "--rounds", "1", "--rate", "1200", "--workers", "2", "--job-time", "constant(20ms)"],
-  ...["--ack", "after", "--seed", "1"],
+  "--duration",
+  "2s",
+  "--rounds",
+  "1",
+  "--rate",
+  "1200",
+  "--workers",
+  "2",
+  "--job-time",
+  "constant(20ms)",
+  "--ack",
+  "after",
+  "--seed",
+  "1",
 ];
 
 /** Builds the arguments of a demonstration's command. If an option is given twice, only the overriding value is kept. */

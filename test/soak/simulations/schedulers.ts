@@ -4,14 +4,32 @@ import { execa } from "execa";
 import { harness, RESULTS } from "./explore.ts";
 
 const PACKAGES = [
-  ...["node-cron@4.6.2", "@nestjs/schedule@6.1.3", "bullmq@6.9.0", "pg-boss@10.3.3", "graphile-worker@0.16.6"],
-  ...["ioredis@5", "@nestjs/common@11", "@nestjs/core@11", "reflect-metadata@0.2", "rxjs@7"],
+  "node-cron@4.6.2",
+  "@nestjs/schedule@6.1.3",
+  "bullmq@6.9.0",
+  "pg-boss@10.3.3",
+  "graphile-worker@0.16.6",
+  "ioredis@5",
+  "@nestjs/common@11",
+  "@nestjs/core@11",
+  "reflect-metadata@0.2",
+  "rxjs@7",
 ];
 const WITH_POSTGRES = ["pg-boss", "graphile-worker"];
 const PROGRAMS = ["node-cron", "nest", "bullmq", ...WITH_POSTGRES];
 const SEARCH = [
-  ...["app", "--virtual", "--due", "51 0 * * *", "--effect", "report sent", "--seed", "1", "--schedules", "45"],
-  ...["--only-faults", "worker-kill,worker-terminate,worker-clock"],
+  "app",
+  "--virtual",
+  "--due",
+  "51 0 * * *",
+  "--effect",
+  "report sent",
+  "--seed",
+  "1",
+  "--schedules",
+  "45",
+  "--only-faults",
+  "worker-kill,worker-terminate,worker-clock",
 ];
 
 /** Prints each scheduler's findings and what it does not guarantee. This is the source of the table in docs/guides/scheduled-jobs.md. */

@@ -15,14 +15,12 @@ for (const subject of JSON.parse(process.argv[2]!)) {
   await runner.load(subject);
   const { renewal, holder, ownTimes, warnings, doubt } = await runner.observe();
   const searched = await search({
-    ...{
-      lock: withRenewalMode(subject.lock, renewal),
-      holder,
-      ownTimes,
-      seed: 1,
-      budget: { schedules: 1 },
-      isBrief: true,
-    },
+    lock: withRenewalMode(subject.lock, renewal),
+    holder,
+    ownTimes,
+    seed: 1,
+    budget: { schedules: 1 },
+    isBrief: true,
     runners: [(schedule) => runner.run(schedule)],
     confirm: async (schedule) => (await runner.run(schedule)).outcome,
   });

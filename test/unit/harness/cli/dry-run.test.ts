@@ -19,13 +19,11 @@ function printed(wantsJson, isTerminal) {
 
 test("--dry-run prints the plan as a table on a terminal", () => {
   expect(printed(false, true).split("\n").slice(2)).toEqual([
-    ...[
-      "  seed     7",
-      "  round    5s",
-      "  command  node 'my worker.js'",
-      "  crdts    name a",
-      '           ./b.js {"keepsKeys":true}',
-    ],
+    "  seed     7",
+    "  round    5s",
+    "  command  node 'my worker.js'",
+    "  crdts    name a",
+    '           ./b.js {"keepsKeys":true}',
     "",
   ]);
 });

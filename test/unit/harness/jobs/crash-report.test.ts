@@ -5,7 +5,10 @@ import { addSteppedRows } from "../../../../harness/jobs/result/worker-test.ts";
 /** Builds the result of a run whose baseline passed, and whose crash test had these steps. */
 function report(steps, { source = "output", isPartial = false } = {}) {
   const plan = {
-    ...{ command: ["worker"], workers: 1, env: {}, work: { from: "program" } },
+    command: ["worker"],
+    workers: 1,
+    env: {},
+    work: { from: "program" },
     effects: { in: source, pattern: "(.)" },
     situations: [{ fault: "worker-kill", runs: ["stepped", "timed"] }],
   };

@@ -385,10 +385,15 @@ describe("the result of testing a program with one fault after another", () => {
   const mark = (ms: number, outcome: string, detail: object) => `${ms} 0 mark ${outcome} ${JSON.stringify(detail)}`;
   const attempt = (ms: number, after: string, isServed: boolean) =>
     mark(ms, "attempt", {
-      ...{ after, waiting: [] },
+      after,
+      waiting: [],
       probe: {
-        ...{ offeredNs: (ms - 10) * 1e6, endNs: ms * 1e6, resumedNs: isServed ? ms * 1e6 : undefined },
-        ...{ excusedMs: 0, silentWorkers: [], silentLocks: [] },
+        offeredNs: (ms - 10) * 1e6,
+        endNs: ms * 1e6,
+        resumedNs: isServed ? ms * 1e6 : undefined,
+        excusedMs: 0,
+        silentWorkers: [],
+        silentLocks: [],
       },
     });
   const healed = mark(5_000, "healing", { healedNs: 5_000e6, boundMs: 30_000 });

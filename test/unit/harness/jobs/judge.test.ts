@@ -13,18 +13,28 @@ const effect = (ms: number, more = {}) => ({
   ...more,
 });
 const unit = (offeredMs: number, effects: (number | object)[], more = {}) => ({
-  ...{ name: "7", trial: 1, offeredNs: ns(offeredMs), accepted: true, owesEffect: true },
+  name: "7",
+  trial: 1,
+  offeredNs: ns(offeredMs),
+  accepted: true,
+  owesEffect: true,
   effects: effects.map((one) => (typeof one === "number" ? effect(one) : one)),
   ...more,
 });
 const calmUnit = (effects: (number | object)[], more = {}) => unit(1, effects, { trial: 0, ...more });
 const refused = { accepted: false, owesEffect: false };
 const probe = (more = {}) => ({
-  ...{ offeredNs: ns(300), endNs: ns(400), resumedNs: ns(350), excusedMs: 0, silentWorkers: [], silentLocks: [] },
+  offeredNs: ns(300),
+  endNs: ns(400),
+  resumedNs: ns(350),
+  excusedMs: 0,
+  silentWorkers: [],
+  silentLocks: [],
   ...more,
 });
 const attempt = (after: string, ofProbe: object | null = {}, waiting: string[] = []) => ({
-  ...{ after, waiting },
+  after,
+  waiting,
   probe: ofProbe ? probe(ofProbe) : undefined,
 });
 const healing = (attempts = [attempt("healing")], more = {}) => ({
@@ -46,7 +56,10 @@ const kill = {
 
 function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
   const judgement = computeVerdict({
-    ...{ guarantee: "exactly-once", hasOwnBound: false, incidentProperties: [], incidents: [] },
+    guarantee: "exactly-once",
+    hasOwnBound: false,
+    incidentProperties: [],
+    incidents: [],
     ledger: [calmUnit([2]), ...units],
     trials: [
       { ...calm, ...ofCalm },

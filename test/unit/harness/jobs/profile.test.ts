@@ -133,8 +133,15 @@ function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...conte
   const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
   const { rounds, leftOut } = planDefaultTrials({
-    ...{ plan: { ...plan, ...stated }, profile: profileOf(job), topology: "single", skipped: [], only: [] },
-    ...{ temporaryFolder, environment: {}, hasPostgres: false, ...context },
+    plan: { ...plan, ...stated },
+    profile: profileOf(job),
+    topology: "single",
+    skipped: [],
+    only: [],
+    temporaryFolder,
+    environment: {},
+    hasPostgres: false,
+    ...context,
   });
   const nameOf = ({ fault, role, tolerated }) => `${fault}${role ? ` ${role}` : ""}${tolerated ? "?" : ""}`;
   return { faults: rounds.map(nameOf), leftOut, rounds };

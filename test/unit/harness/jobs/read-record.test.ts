@@ -197,8 +197,13 @@ test("a fault that was retried is reported as having missed every job only if it
   const misses = [aimed, { ...aimed, role: "api" }, { ...aimed, fault: "refuse" }, { fault: "reset" }];
   const rounds = [planned(...misses), `${planned(aimed)};; 1 0 fault reset worker:1`, planned({ fault: "reset" })];
   expect(read(rounds).trials.map(({ missed }) => missed !== undefined)).toEqual([
-    ...[false, false, true, true, true],
-    ...[false, true],
+    false,
+    false,
+    true,
+    true,
+    true,
+    false,
+    true,
   ]);
 });
 

@@ -5,7 +5,11 @@ import { encode, encodeStartup, int32 } from "../../../../harness/postgres/proto
 import { watchStatements } from "../../../../harness/postgres/statement-watch.ts";
 
 const batch = (sql: string, tag: string, { values = [], ...more } = {}) => ({
-  ...{ statements: [{ sql, values }], tags: [tag], rows: [], hasFailed: false, isInTransaction: false },
+  statements: [{ sql, values }],
+  tags: [tag],
+  rows: [],
+  hasFailed: false,
+  isInTransaction: false,
   ...more,
 });
 

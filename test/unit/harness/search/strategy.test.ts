@@ -39,12 +39,13 @@ test.each([
 
 test("the search orders its faults so that each kind is tried once before any is varied, and gives durations only to faults that last", () => {
   expect(listFaultVariants(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
-    ...[{ name: "worker-kill" }, { name: "worker-clock", ms: 900 }, { name: "partition", ms: 30 }, { name: "reset" }],
-    ...[
-      { name: "worker-kill", isBefore: true },
-      { name: "worker-clock", ms: -900 },
-      { name: "partition", ms: 900 },
-    ],
+    { name: "worker-kill" },
+    { name: "worker-clock", ms: 900 },
+    { name: "partition", ms: 30 },
+    { name: "reset" },
+    { name: "worker-kill", isBefore: true },
+    { name: "worker-clock", ms: -900 },
+    { name: "partition", ms: 900 },
   ]);
   for (const name of ["worker-stop", "delay-request", "delay-reply", "redis-kill(emptied=no)"])
     expect(listFaultVariants([name], [30])).toEqual([{ name, ms: 30 }]);
@@ -69,8 +70,13 @@ test("the search counts a command as covered once every fault has run at it, not
   });
   expect(counts).toEqual([0, 0, 0, 0, 0, 1, 2, 2, 2, 2, 2, 2]);
   expect(strategy.covered).toEqual({
-    ...{ faults: ["reset", "worker-stop"], variants: 3, branches: 2 },
-    ...{ commands: 3, commandsCovered: 3, kinds: 2, kindsCovered: 2 },
+    faults: ["reset", "worker-stop"],
+    variants: 3,
+    branches: 2,
+    commands: 3,
+    commandsCovered: 3,
+    kinds: 2,
+    kindsCovered: 2,
   });
 });
 
@@ -134,8 +140,11 @@ test("the search delays a command until a conflicting one from another process h
     ["b", "GET other", ["redis"]],
     ["c", "GET row", ["redis"]],
   ].map(([process, command, traits], index) => ({
-    ...{ at: { process, command, nth: 1 }, kind: command, branch: command },
-    ...{ traits, atMs: 100 * index },
+    at: { process, command, nth: 1 },
+    kind: command,
+    branch: command,
+    traits,
+    atMs: 100 * index,
   }));
   const random = randomStream(1, "test");
   const drawnFaults = Array.from({ length: 50 }, () => drawReorderingDelays(commands, 2, random)).flat();

@@ -7,20 +7,49 @@ const readRow = (table, row) =>
   listKnownJobs({ timeMs, keys: new Map(), tables: { [table]: { source: "rows", rows: [row] } } });
 
 const boss9 = {
-  ...{ id: "a", name: "mail", state: "created", retrylimit: 0, retrycount: 0, expirein: "00:15:00", output: null },
-  ...{ createdon: at(0), startafter: at(0), startedon: null },
+  id: "a",
+  name: "mail",
+  state: "created",
+  retrylimit: 0,
+  retrycount: 0,
+  expirein: "00:15:00",
+  output: null,
+  createdon: at(0),
+  startafter: at(0),
+  startedon: null,
 };
 const boss11 = {
-  ...{ id: "a", name: "mail", state: "active", retry_limit: 2, retry_count: 0, expire_seconds: 90, output: null },
-  ...{ created_on: at(0), start_after: at(0), started_on: at(-10_000) },
+  id: "a",
+  name: "mail",
+  state: "active",
+  retry_limit: 2,
+  retry_count: 0,
+  expire_seconds: 90,
+  output: null,
+  created_on: at(0),
+  start_after: at(0),
+  started_on: at(-10_000),
 };
 const bullmq = {
-  ...{ queue: "mail", id: "1", name: "send", state: "active", failed_reason: null, lock_token: "t" },
-  ...{ added_at_ms: timeMs, process_at_ms: null, locked_until_ms: timeMs + 30_000 },
+  queue: "mail",
+  id: "1",
+  name: "send",
+  state: "active",
+  failed_reason: null,
+  lock_token: "t",
+  added_at_ms: timeMs,
+  process_at_ms: null,
+  locked_until_ms: timeMs + 30_000,
 };
 const graphile = {
-  ...{ id: 1, task_id: 1, attempts: 0, max_attempts: 25, last_error: null },
-  ...{ created_at: at(0), run_at: at(0), locked_at: null },
+  id: 1,
+  task_id: 1,
+  attempts: 0,
+  max_attempts: 25,
+  last_error: null,
+  created_at: at(0),
+  run_at: at(0),
+  locked_at: null,
 };
 
 test.each([

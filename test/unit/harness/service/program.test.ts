@@ -10,7 +10,11 @@ const linesOf = async (...chunks: string[]) => {
 
 test("a program's output is split into lines at LF, CR LF or CR, regardless of chunk boundaries", async () => {
   expect(await linesOf("sent 1\r", "\nsent", " 2\n10%\r20%\r", "done")).toEqual([
-    ...["sent 1", "sent 2", "10%", "20%", "done"],
+    "sent 1",
+    "sent 2",
+    "10%",
+    "20%",
+    "done",
   ]);
 });
 

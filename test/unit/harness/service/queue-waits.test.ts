@@ -7,8 +7,15 @@ import { QueueWaits } from "../../../../harness/service/queues/queue-waits.ts";
 const timeMs = Date.UTC(2027, 0, 1);
 const at = (offsetMs) => new Date(timeMs + offsetMs).toISOString();
 const delayed = (delayMs, state = "created") => ({
-  ...{ id: `${state} ${delayMs}`, name: "mail", state, retry_limit: 2, retry_count: 0, output: null },
-  ...{ created_on: at(0), start_after: at(delayMs), started_on: at(0) },
+  id: `${state} ${delayMs}`,
+  name: "mail",
+  state,
+  retry_limit: 2,
+  retry_count: 0,
+  output: null,
+  created_on: at(0),
+  start_after: at(delayMs),
+  started_on: at(0),
 });
 
 /** Resolves with the new delay of each job that was moved. */

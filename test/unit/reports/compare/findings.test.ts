@@ -41,8 +41,12 @@ const covered = (faults, kindsCovered = 2) => ({ faults, kinds: 2, kindsCovered 
 const search = { ...simulationResult(), covered: covered(["worker-kill", "reset"], 0) };
 const passedSearch = (faults, more = {}) => ({
   ...search,
-  ...{ status: "passed", counterexample: undefined, schedules: 50 },
-  ...{ covered: covered(faults), struck: faults.map((name) => [name]), ...more },
+  status: "passed",
+  counterexample: undefined,
+  schedules: 50,
+  covered: covered(faults),
+  struck: faults.map((name) => [name]),
+  ...more,
 });
 
 test.each([

@@ -3,7 +3,13 @@ import { judgeMetrics, regressionThresholdOf, thresholdNames } from "../../../..
 
 /** Builds the series of a metric whose regression threshold is 10%. */
 const series = (values, more = {}) => ({
-  ...{ group: "a", metric: "acquire.p90", name: "p90", unit: "ms", better: "lower", gated: true, floor: 0 },
+  group: "a",
+  metric: "acquire.p90",
+  name: "p90",
+  unit: "ms",
+  better: "lower",
+  gated: true,
+  floor: 0,
   rounds: new Map(values.map((value, index) => [index + 1, value])),
   ...more,
 });

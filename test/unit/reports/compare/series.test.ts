@@ -13,7 +13,11 @@ const lines = (result) =>
 const template = lockResult({ rounds: 1 }).arms.at(-1)!.rounds[0]!;
 const none = { count: 0, p50Ms: null, p90Ms: null, p99Ms: null, p999Ms: null, maxMs: null };
 const round = (number, more = {}) => ({
-  ...{ round: number, acquire: none, response: none, acquireOutsideFaults: none, cyclesPerSecond: null },
+  round: number,
+  acquire: none,
+  response: none,
+  acquireOutsideFaults: none,
+  cyclesPerSecond: null,
   jobs: { ...template.jobs, offered: 0, executed: 0 },
   ...more,
 });
@@ -104,7 +108,10 @@ test("a rate sweep is compared by each round's highest sustained rate, and by ea
   const jobs = { ...template.jobs, offered: 2, executed: 2 };
   const figures = (grewBy) => ({ jobs, response: median, redisUsage, backlog: { grewBy, arrived: 100 } });
   const point = (name, role, value, ...growths) => ({
-    ...{ ...round(0, figures(growths[0])), name, role, value },
+    ...round(0, figures(growths[0])),
+    name,
+    role,
+    value,
     rounds: growths.map((grewBy, index) => round(index + 1, figures(grewBy))),
   });
   const points = [

@@ -10,7 +10,10 @@ const metric = (verdict, more = {}) => ({ name: "a: p50", metric: "p50", gated: 
 const open = (note, name = "a: p50") => metric("inconclusive", { note, name });
 const row = (change, more = {}) => ({ change, group: "a", what: "w", base: "none", ...more });
 const comparison = (more) => ({
-  ...{ metrics: [], correctness: [], of: "lock", head: { status: "passed" } },
+  metrics: [],
+  correctness: [],
+  of: "lock",
+  head: { status: "passed" },
   rounds: { base: 9, head: 9, needed: 9 },
   ...more,
 });

@@ -64,8 +64,10 @@ test.each([{}, ...CHECKS, ...EFFECTS])("naming another fault keeps each row's ru
 
 test("a named outage needs no effect option, and gets stubs", async () => {
   expect(await plan({ bullmq: "q", onlyFaults: "redis-restart" })).toMatchObject({
-    ...{ network: "private", hasStubs: true },
-    ...{ stepped: [], timed: ["redis-restart"] },
+    network: "private",
+    hasStubs: true,
+    stepped: [],
+    timed: ["redis-restart"],
   });
 });
 

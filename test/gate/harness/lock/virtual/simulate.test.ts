@@ -194,7 +194,10 @@ test("a withLock-style lock's first simulated round is identical to later ones",
 test("a lock that renews its key with a longer TTL than it acquired it with causes no finding", async () => {
   const kill: Faults = [
     {
-      ...{ id: "f1", name: "worker-kill", targets: ["worker:1"], parameters: {} },
+      id: "f1",
+      name: "worker-kill",
+      targets: ["worker:1"],
+      parameters: {},
       trigger: { kind: "on", event: "grant", nth: 1, afterMs: 0 },
     },
   ];
@@ -268,7 +271,11 @@ test("a lock that stops renewing after one failure is reported, even without con
   });
   const pause: Faults = [
     {
-      ...{ id: "f1", name: "redis-pause", targets: ["node:1"], parameters: {}, forMs: 600 },
+      id: "f1",
+      name: "redis-pause",
+      targets: ["node:1"],
+      parameters: {},
+      forMs: 600,
       trigger: { kind: "at", atMs: 300 },
     },
   ];

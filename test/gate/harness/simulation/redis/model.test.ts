@@ -53,7 +53,9 @@ function start(options: Partial<RedisModelOptions> = {}) {
   }
 
   return {
-    ...{ model, connect, heard },
+    model,
+    connect,
+    heard,
     pass(ms: number) {
       nowMs += ms;
       for (const task of tasks) {

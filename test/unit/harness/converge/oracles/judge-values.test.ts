@@ -29,20 +29,23 @@ const adapter = pureAdapter({
 
 const replay = (adapter: CrdtAdapter, steps: RecordedStep[]) =>
   replayRecording(adapter, {
-    ...{
-      regions: 2,
-      deep: false,
-      all: false,
-      cells: [["folders", "", ""]],
-      encodings: ["state"],
-      finish: 0,
-      random: 0,
-    },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells: [["folders", "", ""]],
+    encodings: ["state"],
+    finish: 0,
+    random: 0,
     steps,
   });
 
 const put = (region: "fra" | "cai", kind: "insert" | "move", value: string, parent: string): RecordedStep => ({
-  ...{ event: "operation", region, kind, field: "folders", value, index: 0 },
+  event: "operation",
+  region,
+  kind,
+  field: "folders",
+  value,
+  index: 0,
   ...(parent === "" ? {} : { parent }),
 });
 const give = (region: "fra" | "cai", message: number): RecordedStep[] => [

@@ -33,11 +33,22 @@ test("a CRDT replica may buffer an operation until it has everything its author 
   const deliver = (message: number): RecordedStep => ({ event: "deliver", message });
   // fra's first operation reaches cai only through iad, and its third one does not reach iad.
   const steps: RecordedStep[] = [
-    ...[change("fra", "remove"), broadcast("fra", 0), change("fra", "remove"), broadcast("fra", 2), deliver(2)],
-    ...[change("fra", "add"), broadcast("fra", 4), deliver(1)],
-    ...[{ event: "send", region: "cai", to: "iad", encoding: "lacking", message: 6 } as const, deliver(6), deliver(4)],
-    ...[{ event: "send", region: "iad", to: "cai", encoding: "lacking", message: 7 } as const, deliver(7)],
-    ...[change("cai", "add"), broadcast("cai", 8), deliver(8)],
+    change("fra", "remove"),
+    broadcast("fra", 0),
+    change("fra", "remove"),
+    broadcast("fra", 2),
+    deliver(2),
+    change("fra", "add"),
+    broadcast("fra", 4),
+    deliver(1),
+    { event: "send", region: "cai", to: "iad", encoding: "lacking", message: 6 } as const,
+    deliver(6),
+    deliver(4),
+    { event: "send", region: "iad", to: "cai", encoding: "lacking", message: 7 } as const,
+    deliver(7),
+    change("cai", "add"),
+    broadcast("cai", 8),
+    deliver(8),
   ];
   const counterexample = replayRecording(await loadAdapter("op-set"), {
     regions: 3,

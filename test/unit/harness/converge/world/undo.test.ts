@@ -247,8 +247,15 @@ test.each<[Mistake, RecordedStep[], string, string]>([
   [
     "inserts by index",
     [
-      ...[type("fra", "a"), type("fra", "b", 1), type("fra", "c", 2), ...give("fra", 0), erase("fra", 1)],
-      ...[type("cai", "x"), type("cai", "y"), ...give("cai", 1), undo("fra")],
+      type("fra", "a"),
+      type("fra", "b", 1),
+      type("fra", "c", 2),
+      ...give("fra", 0),
+      erase("fra", 1),
+      type("cai", "x"),
+      type("cai", "y"),
+      ...give("cai", 1),
+      undo("fra"),
     ],
     'an undo puts "b" back between "a" and "c"',
     '"ybxac"',

@@ -116,8 +116,10 @@ test("on a busy machine, a resumed worker is allowed more time to learn that it 
       worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto", nodes: 1 } } }),
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], lost: 2_190 }),
       ...execution({ worker: 2, attempt: 2, acquire: [2_110, 2_150, { token: "t2" }], release: [2_300, 2_310] }),
-      ...[command(5, "SET k1 t1 NX PX 1000"), command(2_120, "SET k1 t2 NX PX 1000")],
-      ...[fault(100, "inject", stop), fault(2_000, "heal", stop)],
+      command(5, "SET k1 t1 NX PX 1000"),
+      command(2_120, "SET k1 t2 NX PX 1000"),
+      fault(100, "inject", stop),
+      fault(2_000, "heal", stop),
       ...[1, 2].map((number) =>
         event([2_500, "sample", "info", { worker: number, incarnation: 1, detail: { loopDelayMaxMs: waitMs } }]),
       ),
@@ -189,7 +191,9 @@ test("a lock that sends its renewal only after the key has expired is blamed for
     ready(0, 1, { lease: "own", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2_500, 2_501] }),
     ...execution({ worker: 2, acquire: [1_300, 1_310, { token: "t2" }], release: [1_400, 1_401] }),
-    ...[command(5, "SET k1 t1 NX PX 1000"), keyspace(1_006, "expired"), command(1_305, "SET k1 t2 NX PX 1000")],
+    command(5, "SET k1 t1 NX PX 1000"),
+    keyspace(1_006, "expired"),
+    command(1_305, "SET k1 t2 NX PX 1000"),
     ...more,
   ];
   expect(classes(history([]))).toEqual(["expired hold"]);
@@ -224,8 +228,10 @@ test("two simultaneous lock holders are diagnosed as an early release if one job
     ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [1500, 1510] }),
     ...execution({ worker: 1, job: "j2", acquire: [1300, 1310, { token: "t2" }], release: [1900, 1910] }),
     ...execution({ worker: 1, job: "j3", acquire: [1600, 1610, { token: "t3" }], release: [1700, 1710] }),
-    ...[command(5, "SET k1 t1 NX PX 1000"), command(1305, "SET k1 t2 NX PX 1000")],
-    ...[command(1505, "DEL k1", { by: "lua", scriptArgs: ["t2"] }), command(1605, "SET k1 t3 NX PX 1000")],
+    command(5, "SET k1 t1 NX PX 1000"),
+    command(1305, "SET k1 t2 NX PX 1000"),
+    command(1505, "DEL k1", { by: "lua", scriptArgs: ["t2"] }),
+    command(1605, "SET k1 t3 NX PX 1000"),
   ]);
   const finding = findings.find((one) => one.class === "released early");
   expect(finding?.message).toContain("worker 1 had deleted its own key with DEL k1 in a script");
@@ -330,7 +336,9 @@ describe("an overlap after an expired lease", () => {
       ready(0, 1, { tellsLoss: false }),
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1", detail: { watchesLease } }], release: [3000] }),
       ...execution({ worker: 2, acquire: [1200, 1510, { token: "t2" }], release: [4000] }),
-      ...[command(5, "SET k1 t1 NX PX 1000"), command(300, "PEXPIRE k1 1000"), keyspace(1302, "expired")],
+      command(5, "SET k1 t1 NX PX 1000"),
+      command(300, "PEXPIRE k1 1000"),
+      keyspace(1302, "expired"),
       command(1505, "SET k1 t2 NX PX 1000"),
       fault(200, "inject", { name: "error-reply", target: "client:1", params }),
       fault(2900, "heal", { name: "error-reply", target: "client:1", params }),
@@ -564,7 +572,9 @@ test("a Lua script is diagnosed as trusting a worker's clock if it gets the time
   const history = (givesTime: boolean) => {
     const inScript = (atMs: number, text: string, clockMs = atMs) =>
       command(atMs, text, {
-        ...{ by: "lua", serverMs: start + atMs, worker: atMs < 100 ? 1 : 2 },
+        by: "lua",
+        serverMs: start + atMs,
+        worker: atMs < 100 ? 1 : 2,
         scriptArgs: ["k1", "1000", "1", ...(givesTime ? [String(start + clockMs)] : [])],
       });
     // With a withLock-style lock, the tokens in the history are not the ones that the lock writes to Redis.
@@ -697,7 +707,8 @@ describe("a lock that timestamps its entry at the acquire call", () => {
     const events = [
       ...execution({ worker: 1, acquire: [1, 910], release: [1_300, 1_301] }),
       ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110], release: [1_400, 1_401] }),
-      ...[...enter(1, 905, 1), ...enter(2, 1_105, 1_100)],
+      ...enter(1, 905, 1),
+      ...enter(2, 1_105, 1_100),
     ];
     expect(kinds([...paused(900), ...events])).toEqual(["limit"]);
     expect(kinds(events)).toEqual(["violation"]);
@@ -709,7 +720,10 @@ describe("a lock that timestamps its entry at the acquire call", () => {
       ...execution({ worker: 1, acquire: [1, 2_010], release: [2_300, 2_301] }),
       ...execution({ worker: 1, job: "j2", acquire: [1_900, 2_010], release: [2_300, 2_301] }),
       ...execution({ worker: 2, job: "j3", acquire: [2_050, 2_060], release: [2_300, 2_301] }),
-      ...[...paused(2_000), ...enter(1, 2_005, 1), ...enter(1, 2_005.001, 1_900), ...enter(2, 2_055, 2_050)],
+      ...paused(2_000),
+      ...enter(1, 2_005, 1),
+      ...enter(1, 2_005.001, 1_900),
+      ...enter(2, 2_055, 2_050),
     ];
     expect(kinds(events)).toEqual(["limit"]);
   });

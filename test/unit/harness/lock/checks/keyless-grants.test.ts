@@ -79,7 +79,8 @@ test("an acquire that writes no Redis key is not reported if it takes over the k
     validity
       .check(
         runOf([
-          ...[ready(0, 1, { tellsLoss: false }), watching(0)],
+          ready(0, 1, { tellsLoss: false }),
+          watching(0),
           ...execution({ worker: 1, job: "j0", acquire: [100, 120, { token: "a" }], release: [700, 701] }),
           command(110, "SET k1 x NX PX 5000"),
           ...events,

@@ -33,8 +33,12 @@ describe("a free lock that is never granted", () => {
     const holder = execution({ worker: 1, job: "a", acquire: [0, 10], effect: [4_000, 4_001] });
     const hash = (ttlMs: number, ...refusedMs: number[]) =>
       classes([
-        ...[wrapper, ...holder, worker(4_100, "killed", { worker: 1 })],
-        ...[command(5, "HSET k1 t1 1"), command(6, `PEXPIRE k1 ${ttlMs}`), ...refusedAt(...refusedMs)],
+        wrapper,
+        ...holder,
+        worker(4_100, "killed", { worker: 1 }),
+        command(5, "HSET k1 t1 1"),
+        command(6, `PEXPIRE k1 ${ttlMs}`),
+        ...refusedAt(...refusedMs),
       ]);
     expect(hash(1_000, 1_500, 3_900)).toEqual([]);
     expect(hash(30_000, 6_000, 9_000)).toEqual([]);
@@ -64,7 +68,10 @@ describe("a free lock that is never granted", () => {
   test("a quorum lock that waits for one unreachable server and then refuses is reported, although it wrote keys on the others", () => {
     const hole = { name: "black-hole", target: "node:5" };
     const written = (worker: number) => [
-      ...[ready(0, 1, { nodes: 5 }), fault(0, "inject", hole), fault(7_000, "heal", hole), ...attempt(2, [100, 5_100])],
+      ready(0, 1, { nodes: 5 }),
+      fault(0, "inject", hole),
+      fault(7_000, "heal", hole),
+      ...attempt(2, [100, 5_100]),
       ...[1, 2, 3, 4].map((node) => command(105, "SET k1 t2 NX PX 1000", { node, worker })),
     ];
     expect(classes(written(2))).toEqual(["no grant"]);
@@ -269,9 +276,12 @@ describe("a stuck worker", () => {
   test("when looking for stuck workers, a job that was delivered to a paused worker was not available to others", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     const late = (windows: HistoryEvent[]) => [
-      ...[ready(0, 1), ready(0, 2), ...jobs(100)],
+      ready(0, 1),
+      ready(0, 2),
+      ...jobs(100),
       ...windows,
-      ...[...taken(1, 0, 2500, 2600), milestone(9000, "drained")],
+      ...taken(1, 0, 2500, 2600),
+      milestone(9000, "drained"),
     ];
     expect(classes(late([fault(50, "inject", stop), fault(2490, "heal", stop)]))).toEqual([]);
     expect(classes(late([]))).toEqual(["wedged worker"]);
@@ -279,7 +289,9 @@ describe("a stuck worker", () => {
 
   test("when looking for stuck workers, a job whose first delivery went unrecorded was not available until its redelivery", () => {
     const again = [{ attempt: 2 }, { outcome: "redelivered" }].map((said) => [
-      ...[ready(0, 1), ready(0, 2), ...jobs(100)],
+      ready(0, 1),
+      ready(0, 2),
+      ...jobs(100),
       event([2200, "deliver", "ok", { worker: 2, job: "j0", key: "k-j0", execution: "j0/2@2.1", ...said }]),
       event([2300, "release", "ok", { worker: 2, job: "j0", key: "k-j0", execution: "j0/2@2.1", ...said }]),
       milestone(9000, "drained"),

@@ -72,12 +72,11 @@ describe("a job that was refused its lock until the round timed out", () => {
   const held = [...holder, witnessed(5001, "a/1@1.1")];
   const doubts = (events: HistoryEvent[]) => lostWork.doubts?.(runOf(events, { ttlMs: 10_000 })) ?? [];
   const round = (lastTryMs: number, endMs = 9000) => [
-    ...[...arrival("j1", 0, 1), ...held],
-    ...[
-      ...attempt(2, [200, 201]),
-      ...attempt(2, [lastTryMs, lastTryMs + 1], { attempt: 2 }),
-      milestone(endMs, "gave-up"),
-    ],
+    ...arrival("j1", 0, 1),
+    ...held,
+    ...attempt(2, [200, 201]),
+    ...attempt(2, [lastTryMs, lastTryMs + 1], { attempt: 2 }),
+    milestone(endMs, "gave-up"),
   ];
 
   test("a job that never got its lock is inconclusive, not lost, if another job held the lock at its last attempt", () => {
@@ -138,7 +137,9 @@ describe("a job that was refused its lock until the round timed out", () => {
 describe("a job that was not delivered before the round timed out", () => {
   const doubts = (events: HistoryEvent[]) => lostWork.doubts?.(runOf(events)) ?? [];
   const round = (lastMs: number) => [
-    ...[...arrival("a", 0, 1), ...arrival("j1", 0, 1), witnessed(101, "a/1@1.1")],
+    ...arrival("a", 0, 1),
+    ...arrival("j1", 0, 1),
+    witnessed(101, "a/1@1.1"),
     ...execution({
       worker: 1,
       job: "a",

@@ -126,8 +126,12 @@ test("a quorum lock's refused acquire is not blamed for leftover keys that a con
 
 test("a refused quorum acquire that never deletes its key on a server is reported, even if that server answered late", () => {
   const events = [
-    ...[ready(0, 1, { nodes: 5 }), ...holder(50), set, command(50.5, "DEL k1", { by: "lua", scriptArgs: ["t1"] })],
-    ...[...attempt(2, [100, 400], { job: "b" }), command(105, "SET k1 t2 NX PX 1000", { worker: 2, by: "2" })],
+    ready(0, 1, { nodes: 5 }),
+    ...holder(50),
+    set,
+    command(50.5, "DEL k1", { by: "lua", scriptArgs: ["t1"] }),
+    ...attempt(2, [100, 400], { job: "b" }),
+    command(105, "SET k1 t2 NX PX 1000", { worker: 2, by: "2" }),
   ];
   const during = (name: string, target: string) => [
     ...events,

@@ -80,7 +80,9 @@ test("a Redis key that does not contain its lock's name is identified from the a
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], release: [1_500, 1_510] }),
     ...execution({ worker: 2, job: "j2", acquire: [1_200, 1_210], release: [2_000, 2_010] }),
-    ...[by(1, 5, "SET 9f3a a NX PX 1000"), by(2, 1_205, "SET 9f3a b NX PX 1000"), by(1, 1_505, "DEL 9f3a")],
+    by(1, 5, "SET 9f3a a NX PX 1000"),
+    by(2, 1_205, "SET 9f3a b NX PX 1000"),
+    by(1, 1_505, "DEL 9f3a"),
   ];
   expect(judgeLock(runOf(events.map(hashed))).findings).toContainEqual(expect.objectContaining({ class: "deleted" }));
 });

@@ -141,7 +141,8 @@ test("a lease that is counted from the acquire call and expires during a Redis p
   const sent = (atMs: number, text: string, worker = 1) => command(atMs, text, { worker, serverMs: start + atMs });
   const events = [
     ...execution({ worker: 1, acquire: [from, from + 910], release: [from + 1_200, from + 1_205] }),
-    ...[sent(from + 905, `ZADD k1 ${start + from} a`), sent(from + 905, "PEXPIRE k1 1000")],
+    sent(from + 905, `ZADD k1 ${start + from} a`),
+    sent(from + 905, "PEXPIRE k1 1000"),
     sent(from + 1_100, `ZREMRANGEBYSCORE k1 -inf ${start + from + 100}`, 2),
     event([
       1,

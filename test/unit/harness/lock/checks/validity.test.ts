@@ -141,7 +141,8 @@ test("an acquire is not reported as returning an expired lease because a slow wo
   const run = runOf([
     fault(0, "inject", { name: "worker-clock", target: "worker:1" }),
     ...execution({ worker: 1, acquire: [100, 110], release: [500, 510] }),
-    ...[sent(105, `ZADD k1 ${nowMs - 60_000} a`, 1), sent(105, "PEXPIRE k1 1000", 1)],
+    sent(105, `ZADD k1 ${nowMs - 60_000} a`, 1),
+    sent(105, "PEXPIRE k1 1000", 1),
     sent(200, `ZREMRANGEBYSCORE k1 -inf ${nowMs - 800}`, 2),
   ]);
   expect(validity.check(run)).toEqual([]);

@@ -8,7 +8,12 @@ export const lock: ScenarioLock = {
 };
 
 export const finding = (check: string, kind: string): Finding => ({
-  ...{ check, class: kind, arm: "my-lock", count: 1, message: "", evidence: [] },
+  check,
+  class: kind,
+  arm: "my-lock",
+  count: 1,
+  message: "",
+  evidence: [],
 });
 
 export const holder = {

@@ -34,8 +34,12 @@ test("findFirstHolder returns the first worker to acquire the lock, with the com
   const round = roundOf(attempt(1, [105, 106]), first, second, [
     sent(111.5, "SET k1 a"),
     sent(120, "GET k1", { worker: 1 }),
-    ...[sent(130, "MULTI"), sent(131, "EXPIRE k1 60"), sent(132, "EXEC"), sent(140, "PEXPIRE k1 9000", { by: "lua" })],
-    ...[sent(302, "DEL k1"), sent(303, "SET k1 b")],
+    sent(130, "MULTI"),
+    sent(131, "EXPIRE k1 60"),
+    sent(132, "EXEC"),
+    sent(140, "PEXPIRE k1 9000", { by: "lua" }),
+    sent(302, "DEL k1"),
+    sent(303, "SET k1 b"),
   ]);
   const commands = [
     { name: "SET", atMs: 11 },

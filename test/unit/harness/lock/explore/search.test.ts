@@ -26,7 +26,11 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
     return { outcome: outcomeOf(schedule), cpuMs: 1 };
   };
   const options = {
-    ...{ lock, holder: undefined, seed: 1, budget: { timeMs: 150 }, runners: [run] },
+    lock,
+    holder: undefined,
+    seed: 1,
+    budget: { timeMs: 150 },
+    runners: [run],
     confirm: async (schedule: Schedule) => outcomeOf(schedule),
     onProgress: ({ schedules }) => seen.counts.push(schedules),
     onDefects: (all) =>
@@ -303,17 +307,33 @@ test("the lock search's random schedules include each kind of fault on its own",
   const { played } = await searched(() => [], { budget: { schedules: 400 } });
   const alone = played.flatMap(({ faults }) => (faults.length === 1 ? [faults[0].name] : []));
   expect([...new Set(alone)].sort()).toEqual([
-    ...["delay-reply", "delay-request", "error-reply", "lose-reply", "redis-failover", "redis-kill", "redis-oom"],
-    ...["redis-pause", "redis-restart", "redis-script-flush", "reset", "reset-after-apply", "worker-clock"],
-    ...["worker-kill", "worker-stop", "worker-terminate"],
+    "delay-reply",
+    "delay-request",
+    "error-reply",
+    "lose-reply",
+    "redis-failover",
+    "redis-kill",
+    "redis-oom",
+    "redis-pause",
+    "redis-restart",
+    "redis-script-flush",
+    "reset",
+    "reset-after-apply",
+    "worker-clock",
+    "worker-kill",
+    "worker-stop",
+    "worker-terminate",
   ]);
 });
 
 test("before its random schedules, the lock search injects each kind of fault at each of the holder's commands", async () => {
   const { played } = await searched(() => [], { holder, budget: { schedules: 1 } });
   const ways = [
-    ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error reply."],
-    ...["the reply was lost.", "its connection was reset before the reply came."],
+    "got the reply 1.3 s late.",
+    "it reached Redis 1.3 s late.",
+    "got an error reply.",
+    "the reply was lost.",
+    "its connection was reset before the reply came.",
   ];
   const each = (name: string) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`);
   const between = ["paused for 1.3 s.", "died."].map(

@@ -291,7 +291,12 @@ test("the matrix scheduler alternates between locks, and starts with each lock's
   const scenarios = [scenario("short", 1_000), scenario("long", 9_000), scenario("heavy", 2_000, 4)];
   const cells = [lockOf("a"), lockOf("b")].flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
   expect(orderMatrixCells(cells).map(({ id }) => id)).toEqual([
-    ...["a~long~1", "b~long~1", "a~heavy~1", "b~heavy~1", "a~short~1", "b~short~1"],
+    "a~long~1",
+    "b~long~1",
+    "a~heavy~1",
+    "b~heavy~1",
+    "a~short~1",
+    "b~short~1",
   ]);
 });
 

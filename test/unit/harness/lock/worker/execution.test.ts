@@ -140,8 +140,12 @@ test("a worker acquires, checks for redelivery, works, acknowledges and releases
 test("a worker records the acquire calls of simultaneous jobs in its event journal before it sends the first one", async () => {
   const log = await steps({}, { deliveries: 2 });
   expect(log.slice(0, 6)).toEqual([
-    ...["deliver ok", "acquire invoke", "deliver ok", "acquire invoke"],
-    ...["| written", "> acquire"],
+    "deliver ok",
+    "acquire invoke",
+    "deliver ok",
+    "acquire invoke",
+    "| written",
+    "> acquire",
   ]);
 });
 
@@ -155,8 +159,11 @@ test("a worker records an acquire's duration, whatever its outcome", async () =>
 
 test("with --ack after the lock is released before the job is acknowledged", async () => {
   expect(await steps({ plan: { ack: "after" }, look: false })).toEqual([
-    ...[...granted, ...effect, ...releasedDone],
-    ...["ack invoke", "ack ok"],
+    ...granted,
+    ...effect,
+    ...releasedDone,
+    "ack invoke",
+    "ack ok",
   ]);
 });
 
@@ -178,7 +185,9 @@ test("if a lock refuses a job because that job has already run, the worker ackno
 test("an acquire error is recorded as failed and a timeout as unknown, and the job runs in neither case", async () => {
   const error = new Error("x");
   expect(await steps({ grant: { outcome: "failed", error } })).toEqual([
-    ...[...asked, "acquire fail failed", "skip info failed"],
+    ...asked,
+    "acquire fail failed",
+    "skip info failed",
   ]);
   expect(await steps({ grant: { outcome: "indeterminate", error } })).toContain("acquire info indeterminate");
 });
@@ -186,11 +195,17 @@ test("an acquire error is recorded as failed and a timeout as unknown, and the j
 test("if a delivery is stale or cannot be checked, the lock is released without running the job", async () => {
   const notDone = releasedAfter("the job was not done");
   expect(await steps({ latest: false })).toEqual([
-    ...[...granted, "look invoke", "look ok stale", "skip info stale"],
+    ...granted,
+    "look invoke",
+    "look ok stale",
+    "skip info stale",
     ...notDone,
   ]);
   expect(await steps({ latest: new Error("no answer") })).toEqual([
-    ...[...granted, "look invoke", "look fail", "skip info failed"],
+    ...granted,
+    "look invoke",
+    "look fail",
+    "skip info failed",
     ...notDone,
   ]);
 });
@@ -230,11 +245,15 @@ test("a worker acknowledges a finished job even if its lock's lease has expired"
 
 test("a worker does not acknowledge a job that failed or lost its lock", async () => {
   expect(await steps({ jobFails: new Error("template missing") })).toEqual([
-    ...[...granted, ...looked, "skip info failed"],
+    ...granted,
+    ...looked,
+    "skip info failed",
     ...releasedAfter("template missing"),
   ]);
   expect(await steps({ loseDuringJob: true })).toEqual([
-    ...[...granted, ...looked, "skip info lost"],
+    ...granted,
+    ...looked,
+    "skip info lost",
     ...releasedAfter("renewal failed"),
   ]);
 });
