@@ -129,7 +129,8 @@ module.exports = {
       to: { path: "^harness/(races/(virtual|real|search)|service/host)/" },
     },
     {
-      // The user's programs start in sandbox/programs.ts. The other files here start only Holdfast's own processes and tools.
+      // The user's programs start in sandbox/programs.ts. The other files here start only Holdfast's own processes and
+      // tools.
       name: "only-launchers-start-processes",
       severity: "error",
       from: {

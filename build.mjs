@@ -30,8 +30,8 @@ const flags = new Set(process.argv.slice(2));
 // For an installation from a git URL, npm prepares a clone and packs it without `prepack`.
 if (flags.has("--prepare") && process.env._PACOTE_NO_PREPARE_ && !existsSync(join(root, "dist"))) flags.add("--types");
 
-// These dependencies are bundled, because loading them one file at a time more than doubles the start-up time. They stay
-// in `dependencies`, at the same exact versions, so that a user's `npm audit` sees them.
+// These dependencies are bundled, because loading them one file at a time more than doubles the start-up time. They
+// stay in `dependencies`, at the same exact versions, so that a user's `npm audit` sees them.
 const bundledPackages = new Set([
   "yargs",
   "zod",
@@ -67,7 +67,10 @@ const bundledPackages = new Set([
 const exported = ["harness/api/library", "harness/api/assert", "harness/api/vitest"];
 const alsoByRequire = exported.filter((entry) => !entry.endsWith("vitest"));
 
-/** The shipped simulations stay sources: `harness init` copies them, and `harness explore` runs them as it runs those of users. */
+/**
+ * The shipped simulations stay sources: `harness init` copies them, and `harness explore` runs them as it runs those of
+ * users.
+ */
 const SIMULATIONS = join("workloads", "simulations");
 
 /** The bridges to locks in other languages are no JavaScript. */
@@ -139,7 +142,10 @@ async function bundle(esbuild, outdir) {
   return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 
-/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly, so users need not install the package. */
+/**
+ * The Lua interpreter of the simulated Redis. The model needs only its WebAssembly, so users need not install the
+ * package.
+ */
 function copyLua(outdir) {
   const folder = join(root, "node_modules", "lua-redis-wasm");
   const files = ["dist/redis_lua.wasm", "LICENSE", "THIRD_PARTY_NOTICES.md"];
@@ -162,7 +168,10 @@ function declareTypes(outdir) {
   });
 }
 
-/** What a build is made from. `npx harness` in a checkout prepares the package again: the same sources need no new build. */
+/**
+ * What a build is made from. `npx harness` in a checkout prepares the package again: the same sources need no new
+ * build.
+ */
 function fingerprint() {
   const sources = ["harness", "workloads", "reports"].flatMap((folder) => sourceFiles(folder, isTypeScript));
   sources.push(...sourceFiles(BRIDGES, () => true));

@@ -2,8 +2,8 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /**
- * Unit tests that get a process for each file, because they replace modules or globals permanently. All other unit tests share their
- * processes, so that they do not load the sources again for each file.
+ * Unit tests that get a process for each file, because they replace modules or globals permanently. All other unit
+ * tests share their processes, so that they do not load the sources again for each file.
  */
 const isolated = [
   "harness/simulation/*.test.ts",
@@ -16,7 +16,9 @@ const isolated = [
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */
 const maxWorkers = 3;
 
-/** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
+/**
+ * The files that take longest. They begin first, so that none of them is still running alone when all others are done.
+ */
 const longest = [
   "long/platforms/debian-13",
   "long/verdicts/broken-subjects-never-pass",
@@ -61,7 +63,10 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
-/** Each of the many Node processes of the tests would read these certificates at its start. Only `npm install` needs them. */
+/**
+ * Each of the many Node processes of the tests would read these certificates at its start. Only `npm install` needs
+ * them.
+ */
 const env = { NODE_EXTRA_CA_CERTS: "", CA_CERTS_FOR_NPM: process.env.NODE_EXTRA_CA_CERTS ?? "" };
 
 const onServers = { testTimeout: 120_000, hookTimeout: 120_000, env };
@@ -73,7 +78,9 @@ const onTheCommand = {
   globalSetup: ["test/redis-once.ts", "test/support/build-once.ts"],
 };
 
-/** Unit tests that are too slow for `npm test`. Like those in test/unit, they mirror the source tree and need no build. */
+/**
+ * Unit tests that are too slow for `npm test`. Like those in test/unit, they mirror the source tree and need no build.
+ */
 const slowUnitTests = "test/gate/{harness,workloads,reports,build}/**/*.test.ts";
 
 function unitProjects(name: string, folder: string, include: string) {

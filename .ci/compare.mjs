@@ -1,4 +1,5 @@
-// What CI says about a change: base and head interleaved, and what broke since the base branch. Also on your own machine:
+// What CI says about a change: base and head interleaved, and what broke since the base branch. Also on your own
+// machine:
 //   npm run ci:compare -- --base ../base-checkout --baseline ./baseline
 //
 //   --base DIR      a built checkout of the base; by default this one, which shows the noise alone
@@ -8,8 +9,8 @@
 //   --short         a few seconds of each: shows that it works, too little to find a regression
 //   --allow-inconclusive  interleaved runs may pass without ruling out a slowdown of 5%
 //
-// Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new failures, and a lock
-// that is slower than its references explain.
+// Small changes of speed are found by pairs of rounds on one machine. The stored result of the base branch shows new
+// failures, and a lock that is slower than its references explain.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";

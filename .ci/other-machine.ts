@@ -1,6 +1,8 @@
 // Runs tests under other conditions than this machine's, and as an ordinary user if this is root.
-//   other-machine.ts mac [ARGUMENT...]   `npm test` with one loopback address and a linked temporary folder, as on macOS
-//   other-machine.ts                     the tests that look for Redis, with one on the PATH only if this machine has none
+//   other-machine.ts mac [ARGUMENT...]
+//     `npm test` with one loopback address and a linked temporary folder, as on macOS
+//   other-machine.ts
+//     the tests that look for Redis, with one on the PATH only if this machine has none
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   chmodSync,

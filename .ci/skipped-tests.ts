@@ -1,7 +1,10 @@
-// A Vitest reporter that lists the tests that were skipped because this machine lacks something. With CI=true, they fail the run.
+// A Vitest reporter that lists the tests that were skipped because this machine lacks something. With CI=true, they
+// fail the run.
 import type { Reporter, TestModule } from "vitest/node";
 
-/** Tests that do not apply to one release, queue or lock, on any machine. Each pattern matches `file > suite > test`. */
+/**
+ * Tests that do not apply to one release, queue or lock, on any machine. Each pattern matches `file > suite > test`.
+ */
 const NOT_APPLICABLE = [
   /^test\/compatibility\/(stored|plans)\.test\.ts /,
   /bullmq-manual.* > a job that stalls too often/,

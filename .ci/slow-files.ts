@@ -1,4 +1,5 @@
-// A Vitest reporter that lists the files that have become too slow for `npm test`. It never fails a run: durations depend on the machine.
+// A Vitest reporter that lists the files that have become too slow for `npm test`. It never fails a run: durations
+// depend on the machine.
 import type { Reporter, TestModule } from "vitest/node";
 
 const UNIT_BUDGET_MS = 2_000;

@@ -1,6 +1,6 @@
 /**
- * In a split bundle, `import()` of a CommonJS module gives only `default`, while Node and the type checker also give its named
- * exports. Such code works from the sources, and fails in the package.
+ * In a split bundle, `import()` of a CommonJS module gives only `default`, while Node and the type checker also give
+ * its named exports. Such code works from the sources, and fails in the package.
  * @param metafile what esbuild says of the build
  */
 export function refuseDynamicCommonJs({ inputs }) {

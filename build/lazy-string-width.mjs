@@ -1,5 +1,5 @@
-// Replaces string-width in the bundle, for yargs, wrap-ansi and the reports. Compiling its emoji patterns costs twice as
-// much CPU time as starting Node, so it is loaded only for a text that needs it.
+// Replaces string-width in the bundle, for yargs, wrap-ansi and the reports. Compiling its emoji patterns costs twice
+// as much CPU time as starting Node, so it is loaded only for a text that needs it.
 import { createRequire } from "node:module";
 import { stripVTControlCharacters } from "node:util";
 

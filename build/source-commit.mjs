@@ -2,7 +2,10 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
-/** The commit of the sources, for a package that has no repository around it. Git writes it into `build/commit` of an archive. */
+/**
+ * The commit of the sources, for a package that has no repository around it. Git writes it into `build/commit` of an
+ * archive.
+ */
 export function sourceCommit(root) {
   const git = (...args) => spawnSync("git", args, { cwd: root, encoding: "utf8" }).stdout?.trim();
   const commit = existsSync(join(root, ".git")) && git("rev-parse", "HEAD");

@@ -24,8 +24,8 @@ const RESULTS = {
 type Service = Readonly<Record<string, unknown>>;
 
 /**
- * Sentinels and the nodes of a cluster tell a client where to connect, which would lead it past the proxy. So Holdfast starts these
- * servers itself, in its own container. It can then fail them over, too.
+ * Sentinels and the nodes of a cluster tell a client where to connect, which would lead it past the proxy. So Holdfast
+ * starts these servers itself, in its own container. It can then fail them over, too.
  */
 const runsInside = ({ name }: TopologyShape): boolean => name === "sentinel" || name === "cluster";
 

@@ -33,8 +33,8 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
 }
 
 /**
- * Builds a lock run's entries for benchmark.json: each lock's latencies and throughput cost. Percentiles with too few samples are
- * omitted.
+ * Builds a lock run's entries for benchmark.json: each lock's latencies and throughput cost. Percentiles with too few
+ * samples are omitted.
  */
 export function lockBenchmarkEntries(result: LockResult): BenchmarkEntry[] {
   const { arms, sweep, environment, seed } = result;
@@ -89,7 +89,9 @@ const percentiles = [
   ["P99", "p99Ms", 1000],
 ] as const;
 
-/** Exports each CRDT's search speed as time per schedule, because the benchmark format treats smaller values as better. */
+/**
+ * Exports each CRDT's search speed as time per schedule, because the benchmark format treats smaller values as better.
+ */
 function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
   const { crdts, seed, environment } = result;
   return crdts

@@ -20,7 +20,10 @@ export interface ReportDocument {
   overview?: ReportTable | undefined;
   /** How much ran in all, by unit. The property table says so if its checks applied to less: `350 of 351 schedules`. */
   totals?: Readonly<Record<string, number>>;
-  /** True if `figures` is the table of situations. It replaces the passed checks of a job's effect, and a section lists what was not tested. */
+  /**
+   * True if `figures` is the table of situations. It replaces the passed checks of a job's effect, and a section lists
+   * what was not tested.
+   */
   hasSituations?: boolean;
   /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
@@ -76,8 +79,8 @@ export type ReportBlock =
 export interface ReportTable {
   head: readonly TableCell[];
   /**
-   * The table's column layout, with one letter per column. l: a name or a word; r: a figure; t: a longer text, which may take
-   * several lines.
+   * The table's column layout, with one letter per column. l: a name or a word; r: a figure; t: a longer text, which
+   * may take several lines.
    */
   align: string;
   /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */

@@ -14,7 +14,10 @@ export function formatNumber(value: number | null | undefined, digits = 0): stri
   return formats[digits].format(value);
 }
 
-/** Number formatters, cached by decimal places. Creating one is slow, and a search formats its count after every schedule. */
+/**
+ * Number formatters, cached by decimal places. Creating one is slow, and a search formats its count after every
+ * schedule.
+ */
 const formats: Intl.NumberFormat[] = [];
 
 /** Formats a value with its unit and about three significant digits: "0.125 ms", "21,000 ops/s". */

@@ -83,7 +83,10 @@ interface Annotation {
 
 const most = 10;
 
-/** Workflow commands of GitHub Actions. GitHub shows ten of each level for a step. The last one says how many more there are. */
+/**
+ * Workflow commands of GitHub Actions. GitHub shows ten of each level for a step. The last one says how many more there
+ * are.
+ */
 export function renderGithubAnnotations(annotations: readonly Annotation[]): string {
   return (["error", "warning"] as const)
     .flatMap((level) => {

@@ -69,8 +69,8 @@ function suitesByKind(result: Result): TestSuite[] {
 }
 
 /**
- * Builds a JUnit suite for each lock, with a test case for each scenario. A case fails only if it fails `harness matrix`. Any other
- * lock failure is described in the output of a passing case.
+ * Builds a JUnit suite for each lock, with a test case for each scenario. A case fails only if it fails
+ * `harness matrix`. Any other lock failure is described in the output of a passing case.
  */
 function matrixSuites(result: MatrixResult): TestSuite[] {
   const weightOf = matrixCellStatusImpacts(result);
@@ -114,7 +114,9 @@ function mutantCase(crdt: ConvergeCrdt): TestCase {
   return { name: crdt.name, seconds: crdt.elapsedMs / 1000, outcome: { kind: "failure", type: "survived", message } };
 }
 
-/** Builds a comparison's JUnit test cases: one for each violation, and for each metric that was tested or looks worse. */
+/**
+ * Builds a comparison's JUnit test cases: one for each violation, and for each metric that was tested or looks worse.
+ */
 function compareSuites(result: CompareResult): TestSuite[] {
   const metrics = listComparisonRows(result)
     .filter(isFigureRow)

@@ -14,7 +14,10 @@ const browserScripts = {
   },
 };
 
-/** Bundles a benchmark or soak program, and returns the bundle's path. The bundle is inside the checkout, so that its imports resolve. */
+/**
+ * Bundles a benchmark or soak program, and returns the bundle's path. The bundle is inside the checkout, so that its
+ * imports resolve.
+ */
 export async function bundleProgram(entryPoint: string): Promise<string> {
   const name = entryPoint.replace(/^test\//, "").replace(/\.ts$/, ".mjs");
   const outfile = join(process.cwd(), "node_modules/.cache/holdfast-programs", name);

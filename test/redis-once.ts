@@ -1,7 +1,10 @@
 import type { TestProject } from "vitest/node";
 import { findRedis } from "../harness/redis/find.ts";
 
-/** The vitest projects of `npm test`. They can run without Redis, because each test declares whether it needs one (`needs-redis.ts`). */
+/**
+ * The vitest projects of `npm test`. They can run without Redis, because each test declares whether it needs one
+ * (`needs-redis.ts`).
+ */
 const RUNS_WITHOUT_REDIS = ["unit", "unit-isolated", "e2e"];
 
 /** Finds or downloads Redis once, before the first test, so that no test waits for a download or starts its own. */

@@ -41,8 +41,8 @@ const jobs = {
   },
 
   /**
-   * A job that writes with a fencing token. The write is rejected if a later lock holder has already written, and the job is then
-   * retried. The control run has no lock, and so writes without a token.
+   * A job that writes with a fencing token. The write is rejected if a later lock holder has already written, and the
+   * job is then retried. The control run has no lock, and so writes without a token.
    */
   invoice: {
     summary:

@@ -86,8 +86,8 @@ function tryResolve(require: NodeJS.Require, specifier: string): string | undefi
 }
 
 /**
- * Returns the `main` file in a package's package.json. This fallback is for packages whose `development` export condition points to
- * source files that they do not ship.
+ * Returns the `main` file in a package's package.json. This fallback is for packages whose `development` export
+ * condition points to source files that they do not ship.
  */
 function mainFile(require: NodeJS.Require, specifier: string): string | undefined {
   const manifest = tryResolve(require, `${specifier}/package.json`);

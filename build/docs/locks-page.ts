@@ -51,7 +51,10 @@ function findHeldScenarios(matrixPage: string, lock: string): string {
 
 const [ROW, TOP, NAMES, PANEL, GAP] = [20, 34, 220, 260, 40];
 
-/** Two bars for each lock, with the range of the rounds. The image has its own ground, so that it can be read on a dark page. */
+/**
+ * Two bars for each lock, with the range of the rounds. The image has its own ground, so that it can be read on a dark
+ * page.
+ */
 export function contentionPlot({ arms }: LockResult): string {
   const sorted = fairestFirst(arms);
   const bottom = TOP + sorted.length * ROW;

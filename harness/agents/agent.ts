@@ -37,7 +37,10 @@ interface AgentOptions {
 const MAX_LOSSES = 5;
 const PROGRESS_EVERY_MS = 500;
 
-/** Runs shards from a queue, one at a time, until the signal comes or `untilIdleMs` has passed. Returns the number of finished shards. */
+/**
+ * Runs shards from a queue, one at a time, until the signal comes or `untilIdleMs` has passed. Returns the number of
+ * finished shards.
+ */
 export async function runAgent(options: AgentOptions): Promise<number> {
   const { bullmq, connection, queue, name, leaseMs, signal, tell } = options;
   let finished = 0;

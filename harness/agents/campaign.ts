@@ -57,7 +57,8 @@ const ATTEMPTS = 3;
 const KEPT_S = 24 * 3600;
 
 /**
- * Puts the shards of a campaign into a queue, and collects one answer for each shard. After the signal, it returns the answers so far.
+ * Puts the shards of a campaign into a queue, and collects one answer for each shard. After the signal, it returns the
+ * answers so far.
  * @throws UnavailableError when agents gave a shard up, with their reason
  */
 export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>): Promise<AnsweredShard<Answer>[]> {

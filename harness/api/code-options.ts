@@ -13,7 +13,8 @@ import { redactSecrets } from "../core/secrets.ts";
 type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL : Value) : Value;
 
 /**
- * The options of a command, with keys in camel case and values as in the configuration file. A duration can also be a number of ms.
+ * The options of a command, with keys in camel case and values as in the configuration file. A duration can also be a
+ * number of ms.
  */
 export type CodeSection<Table extends OptionTable> = {
   readonly [Key in keyof ConfigFileSection<Table>]: ConfigFileSection<Table>[Key] extends infer Value | undefined
@@ -24,8 +25,8 @@ export type CodeSection<Table extends OptionTable> = {
 /** The options that every function has besides the options of its command. */
 export interface RunOptions extends Omit<CodeSection<typeof commonOptions>, "json" | "dryRun" | "quiet" | "color"> {
   /**
-   * A configuration file for options that the code does not set. Without this, no file and no `HARNESS_*` variable is read, so that a test does the
-   * same everywhere.
+   * A configuration file for options that the code does not set. Without this, no file and no `HARNESS_*` variable is
+   * read, so that a test does the same everywhere.
    */
   readonly config?: string | undefined;
   /** The folder for relative paths. Default: the working folder. */

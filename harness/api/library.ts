@@ -8,7 +8,8 @@ import type { Result } from "../results/result-schema.ts";
 import type { SimulateAppOptions } from "./runs.ts";
 
 /**
- * The exports of `holdfast`: the commands that judge, as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
+ * The exports of `holdfast`: the commands that judge, as functions, and the types for your own locks, queues, jobs,
+ * CRDTs and reporters.
  */
 
 export type {
@@ -90,7 +91,8 @@ export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
   return reporter;
 }
 
-// The functions below import their code on first use, so that a user's lock module, which needs only types and helpers, loads fast.
+// The functions below import their code on first use, so that a user's lock module, which needs only types and helpers,
+// loads fast.
 
 /**
  * Runs `harness lock`.

@@ -56,7 +56,8 @@ export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lock
 /**
  * Runs `harness lock`: the same jobs with and without the lock, on a real Redis, under the same faults.
  * Resolves with the result. Its `status` says whether the lock held.
- * Rejects with a `UsageError` if an option is wrong, and with an `UnavailableError` if something is missing, such as Redis.
+ * Rejects with a `UsageError` if an option is wrong, and with an `UnavailableError` if something is missing, such as
+ * Redis.
  */
 export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
   return await callWork("lock", "runLock", [], given, undefined);
@@ -67,8 +68,8 @@ export interface ConvergeRunOptions extends GatedRunOptions, CodeSection<typeof 
 
 /**
  * Runs `harness converge`: runs random schedules, or all short schedules, and checks the replicas after each step.
- * Resolves with the result. Its `status` says whether they converged. Rejects with a `UsageError` if an option is wrong, and with an
- * `UnavailableError` if something is missing.
+ * Resolves with the result. Its `status` says whether they converged. Rejects with a `UsageError` if an option is
+ * wrong, and with an `UnavailableError` if something is missing.
  */
 export async function converge(given: ConvergeRunOptions = {}): Promise<ConvergeResult> {
   return await callWork("converge", "converge", [], given, undefined);
@@ -200,7 +201,8 @@ export interface SimulateAppOptions
 
 /**
  * Runs `harness app`: your program as it is, on a real Redis, under faults.
- * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the program cannot be tested.
+ * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the
+ * program cannot be tested.
  */
 export function runApp(given: VirtualAppRunOptions | WarmAppRunOptions): Promise<SimulationResult>;
 export function runApp(given: AppRunOptions): Promise<AppResult>;
@@ -257,7 +259,9 @@ export interface CompareRunOptions extends RunOptions, Omit<CodeSection<typeof c
   readonly thresholds?: Readonly<Record<string, number | string>> | undefined;
 }
 
-/** A result, or an argument of `harness compare`: a run's folder, a result.json, or `latest`. With `run`: what to run. */
+/**
+ * A result, or an argument of `harness compare`: a run's folder, a result.json, or `latest`. With `run`: what to run.
+ */
 export type ComparedSide = Result | string;
 
 /**

@@ -1,6 +1,7 @@
 /**
- * `import "holdfast/vitest"` adds the matchers `toHold` and `toConverge` to vitest's `expect`. A failed test shows the finding and the events that prove
- * it, or the counterexample. If a run has no verdict, the matcher fails, and its opposite with `not` fails too.
+ * `import "holdfast/vitest"` adds the matchers `toHold` and `toConverge` to vitest's `expect`. A failed test shows the
+ * finding and the events that prove it, or the counterexample. If a run has no verdict, the matcher fails, and its
+ * opposite with `not` fails too.
  */
 import { test as base, expect, type TestAPI } from "vitest";
 import { testRedis } from "../test-redis/test-redis.ts";

@@ -1,4 +1,5 @@
-// The work behind each function of the API that may run the user's code. It runs in the caller's process, or else in a sandbox.
+// The work behind each function of the API that may run the user's code. It runs in the caller's process, or else in a
+// sandbox.
 import { prepareAppRun } from "../commands/app/prepare.ts";
 import { appOptionTable } from "../commands/app/request.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";

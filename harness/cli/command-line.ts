@@ -159,7 +159,9 @@ interface ResolvedCommand extends CommandInput<OptionTable> {
   printed?: string;
 }
 
-/** Reads the options of a command from its flags, the variables, the configuration file, the preset and the defaults. */
+/**
+ * Reads the options of a command from its flags, the variables, the configuration file, the preset and the defaults.
+ */
 export async function resolveCommand(
   command: Command,
   argv: readonly string[],

@@ -1,4 +1,5 @@
-// Splits one command's arguments into flags and positionals. yargs parses them strictly, and this file words its errors.
+// Splits one command's arguments into flags and positionals. yargs parses them strictly, and this file words its
+// errors.
 import yargs, { type Options } from "yargs";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import { flagName } from "../core/config/option.ts";

@@ -15,7 +15,10 @@ export interface SignalWatch {
   stop(): void;
 }
 
-/** One interruption can arrive twice: `timeout` signals its child and then its group, and npm forwards a Ctrl-C that the terminal has also sent. */
+/**
+ * One interruption can arrive twice: `timeout` signals its child and then its group, and npm forwards a Ctrl-C that the
+ * terminal has also sent.
+ */
 const SAME_INTERRUPTION_MS = 1_000;
 
 /** Whether a signal has begun this process's shutdown. */
@@ -61,8 +64,8 @@ export function watchSignals(
 const POLL_INTERVAL_MS = 1_000;
 
 /**
- * npx and npm scripts run a command in a shell. A signal to npm ends this shell, but does not reach this process. So this process ends when the shell is
- * gone. After `setsid`, it leads its own process group, and then keeps running.
+ * npx and npm scripts run a command in a shell. A signal to npm ends this shell, but does not reach this process. So
+ * this process ends when the shell is gone. After `setsid`, it leads its own process group, and then keeps running.
  */
 export function endWithNpm({
   environment = process.env as Readonly<Record<string, string | undefined>>,

@@ -12,7 +12,10 @@ export interface RemoteAgentOptions {
   queue: string;
 }
 
-/** Distributes a started run's shards to remote agents. Each shard's result is stored on arrival, in case the run is killed. */
+/**
+ * Distributes a started run's shards to remote agents. Each shard's result is stored on arrival, in case the run is
+ * killed.
+ */
 export function distributeShardsToRemoteAgents<Answer>(
   run: Pick<Run<"converge" | "simulation">, "folder" | "showAndSave">,
   io: CommandIo,

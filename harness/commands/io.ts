@@ -16,7 +16,10 @@ export interface CommandIo {
   width: number;
   /** True: stdout is a terminal. */
   isTerminal?: boolean;
-  /** Is aborted by the first SIGINT, SIGTERM or SIGHUP. The command then stops the load, undoes the faults, and stores what it has. */
+  /**
+   * Is aborted by the first SIGINT, SIGTERM or SIGHUP. The command then stops the load, undoes the faults, and stores
+   * what it has.
+   */
   signal: AbortSignal;
   /** Sets the folder into which the stack of an internal error is written. */
   setRunFolder(folder: string): void;

@@ -27,7 +27,8 @@ export function listModulesForRemoteHost(
 }
 
 /**
- * Resolves a remote worker's lock, queue or job module on this host: a built-in one, or a file at the same relative path.
+ * Resolves a remote worker's lock, queue or job module on this host: a built-in one, or a file at the same relative
+ * path.
  * @throws UnavailableError if the file is missing or its contents differ
  */
 export function resolveModuleOnRemoteHost(
@@ -59,7 +60,8 @@ export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> 
 }
 
 /**
- * Resolves the CRDT module that a remote agent is asked to test. The module is built in, or a file at the same relative path.
+ * Resolves the CRDT module that a remote agent is asked to test. The module is built in, or a file at the same relative
+ * path.
  * @throws UsageError if the file is missing
  * @throws UnavailableError if the file has other content
  */

@@ -124,8 +124,8 @@ export async function updateLiveHtmlReport(result: Result, options: ReportOption
 }
 
 /**
- * Awaits a reporter, but rejects if the event loop empties first (Node would exit silently) or if a signal arrives during the call.
- * An earlier signal is ignored, because an interrupted run still needs its reports.
+ * Awaits a reporter, but rejects if the event loop empties first (Node would exit silently) or if a signal arrives
+ * during the call. An earlier signal is ignored, because an interrupted run still needs its reports.
  */
 async function settled<Value>(signal: AbortSignal, call: () => Promise<Value>): Promise<Value> {
   let giveUp = () => {};
@@ -185,8 +185,8 @@ async function loadReporterModule(path: string): Promise<unknown> {
 }
 
 /**
- * The reporter that a user's module exports: an object with `onResult` or `onBegin`, or a function that makes one, as the default
- * export or as `reporter`. A string says what is wrong with the module.
+ * The reporter that a user's module exports: an object with `onResult` or `onBegin`, or a function that makes one, as
+ * the default export or as `reporter`. A string says what is wrong with the module.
  */
 export function readReporterModule(exports: unknown): Reporter<Result> | string {
   const exported = propertyOf(exports, "default") ?? propertyOf(exports, "reporter") ?? exports;
@@ -214,7 +214,8 @@ function writeOutput(
   for (const [name, contents] of Object.entries(files)) {
     // Reject file names that contain a path, so that a reporter's files stay inside the run folder.
     if (basename(name) !== name) throw new Error(`"${name}" is not a plain file name`);
-    // Write atomically: a truncated report could pass for a complete one, and would use disk space that the result may need.
+    // Write atomically: a truncated report could pass for a complete one, and would use disk space that the result may
+    // need.
     writeAtomically(join(folder, name), contents);
   }
   for (const [path, text] of Object.entries(append)) appendFileSync(path, text);

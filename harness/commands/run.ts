@@ -110,12 +110,18 @@ export async function reportRun(
 
 const exitCodes = { passed: 0, failed: 1, unknown: 2, interrupted: 130 } as const satisfies Record<Status, number>;
 
-/** Maps a run's status to an exit code (`main` handles signals). A passing run also exits nonzero if a report could not be written. */
+/**
+ * Maps a run's status to an exit code (`main` handles signals). A passing run also exits nonzero if a report could not
+ * be written.
+ */
 export function exitCodeOf(status: Status, isReported: boolean): number {
   return exitCodes[status] || (isReported ? 0 : REPORT_FAILED_EXIT_CODE);
 }
 
-/** Builds an unfinished run's partial result, with the status `interrupted` or `failed`. `reason` says why the run is unfinished. */
+/**
+ * Builds an unfinished run's partial result, with the status `interrupted` or `failed`. `reason` says why the run is
+ * unfinished.
+ */
 type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
 
 const STILL_RUNNING = "The run has not ended yet, or it was killed.";
@@ -261,7 +267,9 @@ export class Run<Kind extends Result["kind"]> {
     }
   }
 
-  /** Builds the partial result of a run that an error ended early. @throws the error, if the run has nothing to report */
+  /**
+   * Builds the partial result of a run that an error ended early. @throws the error, if the run has nothing to report
+   */
   resultAfter(error: unknown): ResultOf<Kind> {
     const folder = this.#folder;
     // Rethrow if there is no run folder to store a result in. The command may already have removed it.
@@ -276,7 +284,10 @@ export class Run<Kind extends Result["kind"]> {
     return this.#resultSoFar(this.#withProgress(this.interruption() ?? STILL_RUNNING));
   }
 
-  /** Whether the run folder contains more than the plan and the initial result. Always true for a folder that the caller supplied. */
+  /**
+   * Whether the run folder contains more than the plan and the initial result. Always true for a folder that the caller
+   * supplied.
+   */
   #hasRecorded(): boolean {
     if (this.#hasSaved || this.#options.folder !== undefined) return true;
     return readdirSync(this.folder.path).some((name) => ![PLAN_FILE, RESULT_FILE, GITIGNORE_FILE].includes(name));
@@ -304,7 +315,10 @@ export class Run<Kind extends Result["kind"]> {
     return reason === undefined ? undefined : withFullStop(messageOf(reason));
   }
 
-  /** The error to throw after the reports are written. If a signal interrupted the run, only a failure to store its files counts. */
+  /**
+   * The error to throw after the reports are written. If a signal interrupted the run, only a failure to store its
+   * files counts.
+   */
   get error(): unknown {
     return (this.#options.io.signal.aborted ? undefined : this.#brokeOff) ?? this.#unstored;
   }

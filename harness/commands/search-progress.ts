@@ -3,8 +3,8 @@ import type { SearchProgress } from "../search/pool.ts";
 import type { ProgressState } from "./terminal.ts";
 
 /**
- * Builds a search's progress line. A time budget is CPU time across all cores, so it is shown as a percentage beside the elapsed
- * time. The percentage is omitted once the budget is exceeded.
+ * Builds a search's progress line. A time budget is CPU time across all cores, so it is shown as a percentage beside
+ * the elapsed time. The percentage is omitted once the budget is exceeded.
  */
 export function toSearchProgressState(
   { phase, schedules, cpuMs, budget, left }: SearchProgress,

@@ -11,8 +11,8 @@ import { commonOptions } from "./config/common-options.ts";
 import { followMovedRun } from "./moved-run.ts";
 
 /**
- * The folder of a stored run. The user can name the folder, or a file in it. The default is the latest run. The link `latest` is resolved at once, because
- * a new run would change it.
+ * The folder of a stored run. The user can name the folder, or a file in it. The default is the latest run. The link
+ * `latest` is resolved at once, because a new run would change it.
  */
 export function findRunFolder(
   named: string | undefined,
@@ -49,7 +49,8 @@ function pathOfRun(named: string, { cwd, out }: { cwd: string; out: string }): s
 const isRun = (folder: string): boolean => existsSync(join(folder, PLAN_FILE)) || existsSync(join(folder, RESULT_FILE));
 
 /**
- * A path that stays valid when there are new runs: links such as `latest` are resolved. It is relative if it is below the working folder.
+ * A path that stays valid when there are new runs: links such as `latest` are resolved. It is relative if it is below
+ * the working folder.
  */
 export function resolveStablePath(named: string, cwd: string): string {
   const path = resolve(cwd, named);
@@ -72,8 +73,8 @@ export interface LabelledStoredResult {
 }
 
 /**
- * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report or a run's name. `latest`, or an `--out`
- * folder, resolves to the newest run that is not a comparison.
+ * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report or a run's name. `latest`,
+ * or an `--out` folder, resolves to the newest run that is not a comparison.
  */
 export function findStoredResult(named: string, { cwd, out }: { cwd: string; out: string }): LabelledStoredResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
@@ -105,7 +106,10 @@ function pickFromPage(
   );
 }
 
-/** Older HTML reports embed no result, so read the result.json in the same folder, provided that it belongs to the same run. */
+/**
+ * Older HTML reports embed no result, so read the result.json in the same folder, provided that it belongs to the same
+ * run.
+ */
 function findBesidePage(page: string, named: string, path: string): Result {
   const beside = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (beside !== undefined && page.includes(`Run ${beside.id},`)) return beside;
@@ -133,8 +137,8 @@ function resolveResultPath(named: string, { cwd, out }: { cwd: string; out: stri
 }
 
 /**
- * Finds the newest run folder of a matching kind that contains a result. The timestamps in the folder names decide, because they
- * survive a download. They count whole seconds, so the time of the result file breaks a tie.
+ * Finds the newest run folder of a matching kind that contains a result. The timestamps in the folder names decide,
+ * because they survive a download. They count whole seconds, so the time of the result file breaks a tie.
  */
 export function findNewestRun(folder: string, isKind: (kind: string) => boolean): string | undefined {
   const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";

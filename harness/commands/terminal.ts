@@ -41,7 +41,9 @@ interface ProgressOptions {
 
 /** A log gets about a hundred lines for a long command, but is never silent for so long that CI would end the job. */
 const plainEveryMs = ({ totalMs = 0 }: ProgressState): number => Math.min(300_000, Math.max(5_000, totalMs / 100));
-/** The minimum interval before a new phase is printed to a non-terminal output, so that short phases do not flood a log. */
+/**
+ * The minimum interval before a new phase is printed to a non-terminal output, so that short phases do not flood a log.
+ */
 const plainPhaseMs = 1_000;
 const drawEveryMs = 100;
 
@@ -83,7 +85,10 @@ export function createProgressDisplay({ write, inPlace, quiet, width, now }: Pro
   };
 }
 
-/** Formats the progress line to fit in `width` columns. The most important parts come first, and parts that do not fit are omitted. */
+/**
+ * Formats the progress line to fit in `width` columns. The most important parts come first, and parts that do not fit
+ * are omitted.
+ */
 export function formatProgress(state: ProgressState, width = Number.POSITIVE_INFINITY): string {
   const { phase, done, elapsedMs, totalMs, rate, violations, faults } = state;
   // Hide the estimated total time once it has passed, or the run would look finished.

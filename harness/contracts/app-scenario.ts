@@ -3,7 +3,9 @@ export interface ScenarioRequestInit extends RequestInit {
   json?: unknown;
 }
 
-/** A `fetch` that takes a path, and keeps its cookies. Its requests go to the processes in turn. It follows no redirect. */
+/**
+ * A `fetch` that takes a path, and keeps its cookies. Its requests go to the processes in turn. It follows no redirect.
+ */
 export type ScenarioClient = (path: string, init?: ScenarioRequestInit) => Promise<Response>;
 
 /** A request that an outside service has got. */
@@ -15,7 +17,10 @@ export interface ReceivedCall {
 }
 
 export interface ScenarioTools {
-  /** Makes a client with cookies of its own. @param defaults apply to each of its requests, such as a header with a token */
+  /**
+   * Makes a client with cookies of its own. @param defaults apply to each of its requests, such as a header with a
+   * token
+   */
   client(defaults?: RequestInit): ScenarioClient;
   /** What the outside services have got so far. A mail has the method `MAIL`, and a `mailto:` URL. */
   received: readonly ReceivedCall[];
@@ -35,7 +40,10 @@ export type Stub = (request: Request, tools: StubTools) => Response | Promise<Re
 /** A stub with its provider's rules for idempotency keys. */
 export interface StubOptions {
   answer: Stub;
-  /** Returns a call's idempotency key, or undefined if it has none. By default, a known provider's own key is read, and otherwise the common headers. */
+  /**
+   * Returns a call's idempotency key, or undefined if it has none. By default, a known provider's own key is read, and
+   * otherwise the common headers.
+   */
   idempotencyKey?(call: ReceivedCall): string | undefined;
   /** Whether a key that is reused with different parameters gets status 400, instead of the first response. */
   rejectsChangedParameters?: boolean;
@@ -50,7 +58,9 @@ export interface ProviderOptions extends Omit<StubOptions, "answer"> {
   answer?: Stub | "smtp" | "smtp-starttls";
 }
 
-/** Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right. */
+/**
+ * Requests to a service that may overlap or fail. The service itself, with one request at a time, says what is right.
+ */
 export interface AppScenario<State = ScenarioTools> {
   /** Runs alone and without faults. The others get what it returns. Without it, they get the tools. */
   setup?(tools: ScenarioTools): State | Promise<State>;

@@ -6,7 +6,10 @@ export type Evidence = HistoryEvent & {
   note?: string | undefined;
   /** For a grant: when the promise of the lock ended, as the check computed it. ns since the start of the run. */
   promiseEndsAtNs?: number | undefined;
-  /** For a grant: when the worker no longer believed that it has the lock, as the check computed it. ns since the start of the run. */
+  /**
+   * For a grant: when the worker no longer believed that it has the lock, as the check computed it. ns since the start
+   * of the run.
+   */
   holdEndsAtNs?: number;
 };
 
@@ -31,7 +34,10 @@ export interface Finding {
   limit?: Limit | undefined;
   /** The finding that it follows from, as `check: class`. */
   causedBy?: string | undefined;
-  /** The kind of event that first went wrong, as `check: class`, if that is not this finding's own. No check need have reported it. */
+  /**
+   * The kind of event that first went wrong, as `check: class`, if that is not this finding's own. No check need have
+   * reported it.
+   */
   beganWith?: string | undefined;
   /** Absent: the events show no cause. */
   diagnosis?: Diagnosis | undefined;
@@ -91,7 +97,10 @@ export interface FindingText {
 
 /** A kind of finding: how a report explains it, and how a run judges it. */
 export interface FindingClass extends FindingText {
-  /** The findings of the same lock that can cause this one, such as `exclusion: expired hold`. `exclusion`: all classes of this check. */
+  /**
+   * The findings of the same lock that can cause this one, such as `exclusion: expired hold`. `exclusion`: all classes
+   * of this check.
+   */
   followsFrom?: readonly string[];
   /**
    * True: the finding occurs when the holder, Redis, or the network pauses for longer than the lease. No lock can
@@ -125,6 +134,9 @@ export interface Check {
   /** True: the check needs a command trace of the servers. Without one, it finds nothing. */
   needsTrace?: boolean;
   check(run: CheckedRun): Finding[];
-  /** Sentences that say what the check could not judge in this run, and why. If nothing else is found, the run is then unknown. */
+  /**
+   * Sentences that say what the check could not judge in this run, and why. If nothing else is found, the run is then
+   * unknown.
+   */
   doubts?(run: CheckedRun): string[];
 }

@@ -14,7 +14,10 @@ export type LockSearchFaultName = (typeof LOCK_SEARCH_FAULTS)[number];
 /** The property of a simulation that its processes do not spin. Only virtual time can check it. */
 export const NO_BUSY_LOOP = "no busy loop";
 
-/** The moments of scheduled work at which a fault can strike without a command. A place has one of them as its `command`. */
+/**
+ * The moments of scheduled work at which a fault can strike without a command. A place has one of them as its
+ * `command`.
+ */
 const MOMENTS = {
   "(start)": "At its start",
   "(between ticks)": "Some time before a tick",
@@ -46,7 +49,10 @@ export const commandFaultSchema = z.strictObject({
   ms: z.number().optional(),
   /** For `worker-kill`. True: the command never leaves the process. */
   isBefore: z.boolean().optional(),
-  /** For `delay-request` at a statement that commits by itself. True: it does its writes at once, and only its commit is late. */
+  /**
+   * For `delay-request` at a statement that commits by itself. True: it does its writes at once, and only its commit is
+   * late.
+   */
   isInside: z.boolean().optional(),
   /** For `delay-request` in a scenario: the statement is paused after it has locked this many rows. */
   afterRows: z.int().positive().optional(),
@@ -54,7 +60,10 @@ export const commandFaultSchema = z.strictObject({
   meanwhile: z.enum(Object.keys(ORDINARY_EVENTS) as OrdinaryEvent[]).optional(),
   /** How often it strikes: at this command, and at the next ones of its kind in the same process. Default: once. */
   times: z.int().min(2).optional(),
-  /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
+  /**
+   * For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered
+   * with 57P03.
+   */
   closesPort: z.boolean().optional(),
 });
 
@@ -81,7 +90,10 @@ export function effectOf({
   return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore, isInside });
 }
 
-/** The fault in the fault language, without its place: `redis-kill(emptied=no, for=30ms)`. Without `ms`, it has no length. */
+/**
+ * The fault in the fault language, without its place: `redis-kill(emptied=no, for=30ms)`. Without `ms`, it has no
+ * length.
+ */
 export function writeFault({ name, ms }: FaultVariant): string {
   const [bare, ...fixed] = name.split(/[()]/).filter(Boolean);
   const { parameters = [], ms: length } = SEARCH_FAULTS[name].written;

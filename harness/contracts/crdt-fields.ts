@@ -1,8 +1,9 @@
 /**
- * The fields of a replica. From their types, the runner knows which operations there are, and what every replica must show.
+ * The fields of a replica. From their types, the runner knows which operations there are, and what every replica must
+ * show.
  *
- * `Replica.value()` returns a plain object with one property for each field. A field with `keys` is again a plain object, or a Map, from key
- * to value:
+ * `Replica.value()` returns a plain object with one property for each field. A field with `keys` is again a plain
+ * object, or a Map, from key to value:
  *
  *     fields: [{ name: "stock", type: "counter" }]                       value() -> { stock: 7 }
  *     fields: [{ name: "sets", type: "set", keys: ["tags"] }]            value() -> { sets: { tags: ["new", "sale"] } }
@@ -15,35 +16,45 @@ export type Field =
 interface FieldBase {
   /** Unique among the fields of the adapter. */
   name: string;
-  /** Absent: the field has one value. Given: it has one value for each key. A schedule uses one or two of these keys. */
+  /**
+   * Absent: the field has one value. Given: it has one value for each key. A schedule uses one or two of these keys.
+   */
   keys?: readonly string[];
   /**
-   * True: a value may disappear while messages are missing, although no received operation removed it. Only for types whose `underGaps` is
-   * `partial`. Default: false. The failure is then VANISHED.
+   * True: a value may disappear while messages are missing, although no received operation removed it. Only for types
+   * whose `underGaps` is `partial`. Default: false. The failure is then VANISHED.
    */
   mayVanish?: boolean;
   /**
-   * True: the replica has the operation `undo`, like an editor. It takes back the last operation of this replica, and never the work of
-   * other replicas. One `undo` is for all fields with this property. Not for trees and bounded counters. Default: false.
+   * True: the replica has the operation `undo`, like an editor. It takes back the last operation of this replica, and
+   * never the work of other replicas. One `undo` is for all fields with this property. Not for trees and bounded
+   * counters. Default: false.
    */
   undo?: boolean;
 }
 
 /**
- * A register has one value. Operations: `set`, `delete`. The replica shows the value. A multi-value register shows an array with the values of
- * all maximal writes, without deletions. All replicas must show them in the same order, such as sorted. If none is left, the register is missing.
+ * A register has one value. Operations: `set`, `delete`. The replica shows the value. A multi-value register shows an
+ * array with the values of all maximal writes, without deletions. All replicas must show them in the same order, such
+ * as sorted. If none is left, the register is missing.
  */
 export interface RegisterField extends FieldBase {
   type: "register";
   /**
-   * A write is maximal if no other known write of the same cell has seen it. `lww`: the write with the greatest timestamp wins. `any`: any
-   * maximal write may win, if all replicas agree in the end. `multi-value`: all maximal writes show. During a schedule, `lww` and `any`
-   * have the same rule: a maximal write must show.
+   * A write is maximal if no other known write of the same cell has seen it. `lww`: the write with the greatest
+   * timestamp wins. `any`: any maximal write may win, if all replicas agree in the end. `multi-value`: all maximal
+   * writes show. During a schedule, `lww` and `any` have the same rule: a maximal write must show.
    */
   conflict: "lww" | "any" | "multi-value";
-  /** What may show while the register has no value: before its first write, and after a deletion. Default: it is missing. */
+  /**
+   * What may show while the register has no value: before its first write, and after a deletion. Default: it is
+   * missing.
+   */
   default?: unknown;
-  /** Special values, which schedules use besides the values from `fresh`. Default: those of DEFAULT_VALUES that the type supports. */
+  /**
+   * Special values, which schedules use besides the values from `fresh`. Default: those of DEFAULT_VALUES that the type
+   * supports.
+   */
   values?: readonly unknown[];
   /** Makes the n-th value of a schedule. All must be different. Default: the number n itself. */
   fresh?: (n: number) => unknown;
@@ -51,7 +62,9 @@ export interface RegisterField extends FieldBase {
   deletable?: boolean;
 }
 
-/** Like a register with keys, but shown as one map. A key without a value must be missing. `keys` has all possible keys. */
+/**
+ * Like a register with keys, but shown as one map. A key without a value must be missing. `keys` has all possible keys.
+ */
 export interface MapField extends FieldBase {
   type: "map";
   keys: readonly string[];
@@ -63,14 +76,14 @@ export interface MapField extends FieldBase {
 }
 
 /**
- * Strings without duplicates. Operations: `add`, `remove`. The replica shows an array or a Set. The order of an array counts: replicas that
- * show the same elements in another order differ.
+ * Strings without duplicates. Operations: `add`, `remove`. The replica shows an array or a Set. The order of an array
+ * counts: replicas that show the same elements in another order differ.
  */
 export interface SetField extends FieldBase {
   type: "set";
   /**
-   * `add-wins`: an element is in the set if there is a known add that no known remove has seen. `remove-wins`: an element is in the set if
-   * there is a known add, and every known remove was seen by a known add.
+   * `add-wins`: an element is in the set if there is a known add that no known remove has seen. `remove-wins`: an
+   * element is in the set if there is a known add, and every known remove was seen by a known add.
    */
   conflict: "add-wins" | "remove-wins";
   /** Default: DEFAULT_ELEMENTS. A schedule uses one or two of them. */
@@ -79,19 +92,26 @@ export interface SetField extends FieldBase {
   removable?: boolean;
 }
 
-/** The sum of all known increments. Operation: `increment` with an integer, also a negative one, 0, or 2^53. The replica shows a number or a bigint. */
+/**
+ * The sum of all known increments. Operation: `increment` with an integer, also a negative one, 0, or 2^53. The replica
+ * shows a number or a bigint.
+ */
 export interface CounterField extends FieldBase {
   type: "counter";
   initial?: number;
   /** False: all increments are positive (a grow-only counter). Default: they are not, if one replica can subtract. */
   decrements?: boolean;
-  /** True: the counter also has the operation `reset`, which undoes exactly the increments that it has seen. Default: false. */
+  /**
+   * True: the counter also has the operation `reset`, which undoes exactly the increments that it has seen. Default:
+   * false.
+   */
   resets?: boolean;
 }
 
 /**
- * A counter that is never less than zero, such as a stock. Each region has rights, which say how much it may subtract. Operations: `increment`,
- * `decrement` (`apply` refuses it if the region has too few rights), and `transfer` of rights to another region.
+ * A counter that is never less than zero, such as a stock. Each region has rights, which say how much it may subtract.
+ * Operations: `increment`, `decrement` (`apply` refuses it if the region has too few rights), and `transfer` of rights
+ * to another region.
  */
 export interface BoundedCounterField extends FieldBase {
   type: "bounded-counter";
@@ -102,16 +122,16 @@ export interface BoundedCounterField extends FieldBase {
 }
 
 /**
- * A sequence. Operations: `insert` and `erase`, at an index of the sequence that the replica shows. The replica shows an array, or a string if
- * every value is one character. All inserted values are different.
+ * A sequence. Operations: `insert` and `erase`, at an index of the sequence that the replica shows. The replica shows
+ * an array, or a string if every value is one character. All inserted values are different.
  */
 export interface ListField extends FieldBase {
   type: "list";
   /** Makes the n-th value of a schedule. All must be different. Default: one letter. */
   fresh?: (n: number) => unknown;
   /**
-   * True: the list has the operation `move`. After any moves, each item is there once. If one replica moves an item while another replica
-   * erases it, the item may stay or go. Default: false.
+   * True: the list has the operation `move`. After any moves, each item is there once. If one replica moves an item
+   * while another replica erases it, the item may stay or go. Default: false.
    */
   moves?: boolean;
   /**
@@ -127,16 +147,17 @@ export interface ListField extends FieldBase {
 
 /**
  * A tree, such as folders. Operations: `insert` adds a node, `move` gives a node another parent, `erase` removes a node
- * and all nodes below it. `value()` shows pairs [node, parent], as an array or a Map. The parent of a node at the top is "". If it is an array,
- * its order must be the same in all replicas. The operation chooses the name of a new node.
+ * and all nodes below it. `value()` shows pairs [node, parent], as an array or a Map. The parent of a node at the top
+ * is "". If it is an array, its order must be the same in all replicas. The operation chooses the name of a new node.
  */
 export interface TreeField extends FieldBase {
   type: "tree";
 }
 
 /**
- * Each key has only one owner in all regions, such as an e-mail address. Operation: `claim`, with the new owner as the value. `apply` may refuse
- * it. The replica shows the owner of each key. If two claims of one key are accepted, the failure is UNIQUENESS.
+ * Each key has only one owner in all regions, such as an e-mail address. Operation: `claim`, with the new owner as the
+ * value. `apply` may refuse it. The replica shows the owner of each key. If two claims of one key are accepted, the
+ * failure is UNIQUENESS.
  */
 export interface UniqueField extends FieldBase {
   type: "unique";
@@ -162,8 +183,8 @@ export const OPERATION_KINDS = [
 export type OperationKind = (typeof OPERATION_KINDS)[number];
 
 /**
- * One local operation. All operations have the same properties, for speed. An adapter reads those that belong to `kind`. It must not change the
- * object, and must not keep a reference to it.
+ * One local operation. All operations have the same properties, for speed. An adapter reads those that belong to
+ * `kind`. It must not change the object, and must not keep a reference to it.
  */
 export interface Operation {
   readonly kind: OperationKind;
@@ -172,7 +193,8 @@ export interface Operation {
   /** The key, if the field has keys. Otherwise "". */
   readonly key: string;
   /**
-   * `set`, `insert`: the new value. `move`: the item or the node. `erase` in a tree: the node. `claim`: the new owner. `own`: the argument.
+   * `set`, `insert`: the new value. `move`: the item or the node. `erase` in a tree: the node. `claim`: the new owner.
+   * `own`: the argument.
    */
   readonly value: unknown;
   /** `add`, `remove`: the element. */
@@ -180,18 +202,25 @@ export interface Operation {
   /** `increment`: an integer. `decrement`, `transfer`: a positive integer. */
   readonly amount: number;
   /**
-   * `insert`: 0 to the length of the shown sequence. `erase`: 0 to this length - 1. `move` in a list: the index of the item after the move.
+   * `insert`: 0 to the length of the shown sequence. `erase`: 0 to this length - 1. `move` in a list: the index of the
+   * item after the move.
    */
   readonly index: number;
   /** `insert` and `move` in a tree: the new parent of the node. "" is the top of the tree. */
   readonly parent: string;
   /** `transfer`: the id of the region that gets the rights. */
   readonly to: string;
-  /** The number of the operation in the schedule, from 0. Refused operations count too. It is the same when the schedule runs again. */
+  /**
+   * The number of the operation in the schedule, from 0. Refused operations count too. It is the same when the schedule
+   * runs again.
+   */
   readonly number: number;
 }
 
-/** Keys that often break maps: names of JavaScript's own properties, the empty string, and a key that looks like a number. */
+/**
+ * Keys that often break maps: names of JavaScript's own properties, the empty string, and a key that looks like a
+ * number.
+ */
 export const DEFAULT_KEYS: readonly string[] = ["a", "b", "__proto__", "constructor", "", "1"];
 
 /** Values that encodings often lose. */

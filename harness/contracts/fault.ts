@@ -1,8 +1,11 @@
-/** The type and the documentation of one parameter of a fault. `--faults`, `harness list faults` and the documentation use it. */
+/**
+ * The type and the documentation of one parameter of a fault. `--faults`, `harness list faults` and the documentation
+ * use it.
+ */
 export interface FaultParameter {
   /**
-   * `duration` has a unit and is converted to ms. `signed-duration` can begin with + or -. `rate` is converted to bytes per second, and `size`
-   * to bytes. `endpoints` names processes of the run, joined by +: `client:1+node:2`.
+   * `duration` has a unit and is converted to ms. `signed-duration` can begin with + or -. `rate` is converted to bytes
+   * per second, and `size` to bytes. `endpoints` names processes of the run, joined by +: `client:1+node:2`.
    */
   type:
     | "duration"
@@ -43,13 +46,16 @@ export type MachineNeed = "faketime" | "small-disk";
 export type FaultGroup = "network" | "redis" | "postgres" | "worker";
 
 /**
- * What a fault does to the servers, workers and clocks that a lock relies on. The checks use only this, and never the name of a fault. A
- * fault without any effects only slows things down.
+ * What a fault does to the servers, workers and clocks that a lock relies on. The checks use only this, and never the
+ * name of a fault. A fault without any effects only slows things down.
  */
 export interface FaultEffects {
   /** What happens to the target workers. `stopped`: the whole process is paused. `blocked`: its event loop is busy. */
   worker?: "stopped" | "blocked" | "killed" | "told to end";
-  /** `out of service`: the server runs, and lets commands wait or refuses them. `gone`: it has ended, or another one replaces it. */
+  /**
+   * `out of service`: the server runs, and lets commands wait or refuses them. `gone`: it has ended, or another one
+   * replaces it.
+   */
   server?: "out of service" | "gone";
   /** The servers and workers go on, and the network between them delays, loses or refuses commands or replies. */
   link?: "interrupted";
@@ -58,15 +64,15 @@ export interface FaultEffects {
   /** True: a reply can arrive long after the server has sent it. */
   holdsReplies?: boolean;
   /**
-   * Keys disappear that no client deleted. `amnesia`: a server restarted without its keys. `power loss`: a server lost its last writes.
-   * `failover`: the new primary does not have the last writes.
+   * Keys disappear that no client deleted. `amnesia`: a server restarted without its keys. `power loss`: a server lost
+   * its last writes. `failover`: the new primary does not have the last writes.
    */
   takesKeys?: "amnesia" | "power loss" | "failover" | "flush" | "eviction";
   /** True: the server forgets its scripts, and EVALSHA answers NOSCRIPT. A server that is gone forgets them, too. */
   forgetsScripts?: boolean;
   /**
-   * A wall clock jumps when the fault begins, and jumps back when it ends. `expiries`: the clock of the server does not jump, but its keys
-   * expire as if it had. `speed`: how many seconds pass on the clock in one real second. Absent: 1.
+   * A wall clock jumps when the fault begins, and jumps back when it ends. `expiries`: the clock of the server does not
+   * jump, but its keys expire as if it had. `speed`: how many seconds pass on the clock in one real second. Absent: 1.
    */
   clock?: { of: "worker" | "server" | "expiries"; speed?: number };
 }
@@ -87,18 +93,25 @@ export interface FaultDescription {
   topologies?: readonly TopologyName[];
   /** False: it happens at one instant, such as a kill, and has no `for`. */
   lasts: boolean;
-  /** True: random plans draw it only if `of=` names it, because it leaves connections broken for good, or needs an idle client. */
+  /**
+   * True: random plans draw it only if `of=` names it, because it leaves connections broken for good, or needs an idle
+   * client.
+   */
   onlyByName?: boolean;
   /** What the machine must have. Random plans do not use such faults. */
   needs?: MachineNeed;
   /**
-   * The fault is refused on a server that the run does not own, because it would harm other users. `unless allowed`: the fault only sends
-   * commands, and `--allow-faults-on-external` permits it. `always`: it needs the process or the files of the server.
+   * The fault is refused on a server that the run does not own, because it would harm other users. `unless allowed`:
+   * the fault only sends commands, and `--allow-faults-on-external` permits it. `always`: it needs the process or the
+   * files of the server.
    */
   needsOwnServer?: "always" | "unless allowed";
   /** True: the proxy has to read commands for it, which is not possible with TLS. */
   readsCommands?: boolean;
-  /** True: the fault acts inside a worker process. So it works only with workers of Holdfast, not with a program of the user. */
+  /**
+   * True: the fault acts inside a worker process. So it works only with workers of Holdfast, not with a program of the
+   * user.
+   */
   needsOwnWorker?: boolean;
   /** True: a queue on this server would lose jobs or refuse them. So the queue of the run gets a server of its own. */
   harmsQueue?: boolean;
@@ -109,13 +122,18 @@ export interface FaultDescription {
 /** The events of `on=` that a worker reports. */
 export const WORKER_EVENTS = ["grant", "release", "effect"] as const;
 
-/** Every event of `on=`. The proxy sees those that no worker reports. `extend` is among them, because a library renews its lock unseen. */
+/**
+ * Every event of `on=`. The proxy sees those that no worker reports. `extend` is among them, because a library renews
+ * its lock unseen.
+ */
 export const TRIGGER_EVENTS = [...WORKER_EVENTS, "extend", "command"] as const;
 
 /** When a fault starts. Times are ms since the start of the round. */
 export type FaultTrigger =
   | { kind: "at"; atMs: number }
-  /** Starts `afterMs` after the nth event of this kind. If the targets are workers, each worker counts its own events. */
+  /**
+   * Starts `afterMs` after the nth event of this kind. If the targets are workers, each worker counts its own events.
+   */
   | {
       kind: "on";
       event: (typeof TRIGGER_EVENTS)[number];
@@ -135,7 +153,10 @@ export interface PlannedFault {
   /** Unique within the round: `f1`, `f2`, ... */
   id: string;
   name: string;
-  /** The names of the targets: `worker:2`, `node:1`, `client:1-node:3`. Never `any`. A run looks them up among its own names. */
+  /**
+   * The names of the targets: `worker:2`, `node:1`, `client:1-node:3`. Never `any`. A run looks them up among its own
+   * names.
+   */
   targets: readonly string[];
   parameters: FaultParameters;
   /** Only for a fault with the parameters `a` and `b`: the names in them. */
@@ -144,8 +165,8 @@ export interface PlannedFault {
   /** How long the fault lasts, in ms. Absent: it happens at one instant. */
   forMs?: number;
   /**
-   * If set, the fault ends when a worker that it does not target gets a lock, or else after this time. If a grant started the
-   * fault, it must be the same lock.
+   * If set, the fault ends when a worker that it does not target gets a lock, or else after this time. If a grant
+   * started the fault, it must be the same lock.
    */
   takeoverWaitMs?: number;
   /** True: a fault with `takeoverWaitMs` also ends when an acquire of its target throws an error. */
@@ -159,8 +180,8 @@ export interface Sides {
 }
 
 /**
- * Reads `sides` from the parameters `a` and `b`, for a fault of a stored plan or of the proxy's API. A stored plan may have no
- * `sides`, and a user who edits a plan changes `a` or `b`.
+ * Reads `sides` from the parameters `a` and `b`, for a fault of a stored plan or of the proxy's API. A stored plan may
+ * have no `sides`, and a user who edits a plan changes `a` or `b`.
  */
 export function withSides<Fault extends Pick<PlannedFault, "parameters" | "sides">>(fault: Fault): Fault {
   const { a, b } = fault.parameters;
@@ -189,8 +210,8 @@ export const endsOf = (target: string): Target =>
   }) as Target;
 
 /**
- * Reads a list of targets: those of a fault in a history, or one side of a partition. `client:1-node:3 node:4` has the workers `[1]` and the
- * nodes `[3, 4]`.
+ * Reads a list of targets: those of a fault in a history, or one side of a partition. `client:1-node:3 node:4` has the
+ * workers `[1]` and the nodes `[3, 4]`.
  */
 export function parseTargets(list: string): { targets: Target[]; workers: number[]; nodes: number[] } {
   const targets = list.split(/[+, ]+/).map(endsOf);
@@ -204,6 +225,8 @@ export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "c
 
 /** What every fault has. */
 export interface FaultWithEffects extends FaultDescription {
-  /** What it does, with these parameters, to workers, servers, links, keys and clocks. The checks judge by this alone. */
+  /**
+   * What it does, with these parameters, to workers, servers, links, keys and clocks. The checks judge by this alone.
+   */
   effects(parameters: FaultParameters): FaultEffects;
 }

@@ -1,20 +1,26 @@
 import type { FaultEffects } from "./fault.ts";
 
 /**
- * The history is the list of everything that happened in a run. The checks read nothing else. Times are integer nanoseconds since the
- * start of the run, by CLOCK_MONOTONIC. All processes of a machine share this clock.
+ * The history is the list of everything that happened in a run. The checks read nothing else. Times are integer
+ * nanoseconds since the start of the run, by CLOCK_MONOTONIC. All processes of a machine share this clock.
  */
 export type Operation =
-  /** The load generator added a job to the queue. invoke: it was sent (detail.plannedAtNs). ok: the queue confirmed it. */
+  /**
+   * The load generator added a job to the queue. invoke: it was sent (detail.plannedAtNs). ok: the queue confirmed it.
+   */
   | "arrive"
   | "deliver"
   /**
-   * ok: `granted`. fail: `refused` or `failed`. info: `indeterminate`. If a lock refuses although nobody holds the key, detail.reason says
-   * why. The invoke is recorded some time before the call. So detail.tookNs of the answer says how long the call took. In a benchmark with
-   * `--rate max`, the invoke can be missing. In a simulation, detail.silentForNs of a grant is the time since the worker's last reply.
+   * ok: `granted`. fail: `refused` or `failed`. info: `indeterminate`. If a lock refuses although nobody holds the key,
+   * detail.reason says why. The invoke is recorded some time before the call. So detail.tookNs of the answer says how
+   * long the call took. In a benchmark with `--rate max`, the invoke can be missing. In a simulation,
+   * detail.silentForNs of a grant is the time since the worker's last reply.
    */
   | "acquire"
-  /** The worker asked the queue whether its delivery is still the latest. ok: `current` or `stale`; with a "done" marker, `not done` or `done`. */
+  /**
+   * The worker asked the queue whether its delivery is still the latest. ok: `current` or `stale`; with a "done"
+   * marker, `not done` or `done`.
+   */
   | "look"
   | "extend"
   /** The lock reported to the worker that it was lost. */
@@ -22,33 +28,53 @@ export type Operation =
   /** What the job does to the outside world, such as an e-mail. ok: `first`, `repeated` or `fenced`. */
   | "effect"
   /**
-   * info with outcome `unknown`: the worker gave up, and nobody knows whether the job is acknowledged. The worker then does not
-   * release the lock. fail with outcome `gone`: the queue refused, because the job belongs to another worker by now.
+   * info with outcome `unknown`: the worker gave up, and nobody knows whether the job is acknowledged. The worker then
+   * does not release the lock. fail with outcome `gone`: the queue refused, because the job belongs to another worker
+   * by now.
    */
   | "ack"
   /** detail.tookNs of the answer is present if the lock has timed the call itself. */
   | "release"
-  /** The worker gave the delivery up. `outcome` says why: `refused`, `done`, `stale`, `lost`, `failed`, or `dropped` by `--on-skip drop`. */
+  /**
+   * The worker gave the delivery up. `outcome` says why: `refused`, `done`, `stale`, `lost`, `failed`, or `dropped` by
+   * `--on-skip drop`.
+   */
   | "skip"
-  /** A message from the queue to a worker: `stalled`, `lock lost`, `failed` or `error`, with the job if the queue named it. */
+  /**
+   * A message from the queue to a worker: `stalled`, `lock lost`, `failed` or `error`, with the job if the queue named
+   * it.
+   */
   | "queue"
   /** A fault began or ended. detail is a FaultDetail. */
   | "fault"
   /**
-   * What happened to a worker process. `started`. `ready`: detail.capabilities says what its lock can do, and detail.sameKey has two lock
-   * keys for which the lock uses the same Redis key. `stopping`, `exited`, `crashed` (by its own code). `killed`: by a fault or from outside,
-   * with the time at which the process had ended. The fault itself has the time before the signal.
+   * What happened to a worker process. `started`. `ready`: detail.capabilities says what its lock can do, and
+   * detail.sameKey has two lock keys for which the lock uses the same Redis key. `stopping`, `exited`, `crashed` (by
+   * its own code). `killed`: by a fault or from outside, with the time at which the process had ended. The fault itself
+   * has the time before the signal.
    */
   | "worker"
-  /** `load-start`, `load-end`, `healed`, `drained`, `gave-up`, `usage`. The planned times of faults and jobs are counted from `load-start`. In a real run without faults, `load-end` has detail.busyShare of the machine's processors. */
+  /**
+   * `load-start`, `load-end`, `healed`, `drained`, `gave-up`, `usage`. The planned times of faults and jobs are counted
+   * from `load-start`. In a real run without faults, `load-end` has detail.busyShare of the machine's processors.
+   */
   | "round"
-  /** A measurement in a worker: memory, delay of the event loop, handles, or an unhandled error. detail is a SampleDetail. */
+  /**
+   * A measurement in a worker: memory, delay of the event loop, handles, or an unhandled error. detail is a
+   * SampleDetail.
+   */
   | "sample"
   /** A plain round trip of a worker to the lock's server, with the time of its reply. detail is a ReferenceDetail. */
   | "reference"
-  /** An entry of the effect log, in the order of the log, with the time at which the log was read. detail is a WitnessDetail. */
+  /**
+   * An entry of the effect log, in the order of the log, with the time at which the log was read. detail is a
+   * WitnessDetail.
+   */
   | "witness"
-  /** What a Redis server did, with the time at which the run learned of it. detail is a TraceDetail. A benchmark has no trace. */
+  /**
+   * What a Redis server did, with the time at which the run learned of it. detail is a TraceDetail. A benchmark has no
+   * trace.
+   */
   | "trace";
 
 /** The detail of a `fault` event. */
@@ -60,8 +86,8 @@ export interface FaultDetail {
   target: string;
   params: Readonly<Record<string, number | string>>;
   /**
-   * `inject`: the fault began. `heal`: it ended. If the event has an `error`, this did not work. `observed`: the plan did not ask for it, but it happened,
-   * such as a failover.
+   * `inject`: the fault began. `heal`: it ended. If the event has an `error`, this did not work. `observed`: the plan
+   * did not ask for it, but it happened, such as a failover.
    */
   action: "inject" | "heal" | "observed";
   /** ms since the start of the load. null: the fault waited for an event. */
@@ -70,7 +96,10 @@ export interface FaultDetail {
   lasts?: boolean;
   /** An instant fault happened between the time of the event and this time, in ns since the start of the run. */
   doneAtNs?: number | undefined;
-  /** At the `heal` of a fault that selects commands: the first 1,000 commands that it affected, each with a source such as `client:2`. */
+  /**
+   * At the `heal` of a fault that selects commands: the first 1,000 commands that it affected, each with a source such
+   * as `client:2`.
+   */
   hits?: readonly { source: string; atNs: number }[] | undefined;
   /** For a failover of real servers: the keys that the primary had when it ended, and its replica did not. */
   loss?: { atNs: number; keys: readonly string[] } | undefined;
@@ -80,7 +109,10 @@ export interface FaultDetail {
   effects: FaultEffects;
 }
 
-/** The detail of a `witness` event. The event itself has job, key, execution, fencingToken and outcome (`accepted`, `fenced`, `would-refuse`). */
+/**
+ * The detail of a `witness` event. The event itself has job, key, execution, fencingToken and outcome (`accepted`,
+ * `fenced`, `would-refuse`).
+ */
 export interface WitnessDetail {
   effect?: string;
   /** When the effect log recorded it, in ns since the start of the run. Absent: not known. */
@@ -90,7 +122,10 @@ export interface WitnessDetail {
   value?: number;
   /** How many times the document was written, with this write. */
   version?: number;
-  /** The version that this execution read before it wrote. Absent: it did not read the document, so it cannot lose an update. */
+  /**
+   * The version that this execution read before it wrote. Absent: it did not read the document, so it cannot lose an
+   * update.
+   */
   readVersion?: number;
 }
 
@@ -109,7 +144,9 @@ export interface SampleDetail {
   loopDelayP99Ms?: number;
   /** The longest delay since the last measurement. */
   loopDelayMaxMs?: number;
-  /** Since the last measurement: the processor time of the process, and how long its event loop was at work and at rest. */
+  /**
+   * Since the last measurement: the processor time of the process, and how long its event loop was at work and at rest.
+   */
   cpuMs?: number;
   loopActiveMs?: number;
   loopIdleMs?: number;
@@ -130,8 +167,9 @@ export interface SampleDetail {
 }
 
 /**
- * The detail of a `trace` event. In the event itself, `atNs` is the time at which the run got the message, and `key` is the key of the lock.
- * `physicalKey` is the key in Redis. `key` is set only for the keys that `redisKeys` declares as the lock: the judge learns the others. Commands of the harness itself are left out.
+ * The detail of a `trace` event. In the event itself, `atNs` is the time at which the run got the message, and `key` is
+ * the key of the lock. `physicalKey` is the key in Redis. `key` is set only for the keys that `redisKeys` declares as
+ * the lock: the judge learns the others. Commands of the harness itself are left out.
  */
 export type TraceDetail =
   | {
@@ -148,13 +186,22 @@ export type TraceDetail =
       physicalKey: string;
       /** All arguments of the command, also the key. Long ones are cut. */
       args: readonly string[];
-      /** The address of the client. `lua`: a script called the command. `fault`: the harness sent it, as part of a fault. */
+      /**
+       * The address of the client. `lua`: a script called the command. `fault`: the harness sent it, as part of a
+       * fault.
+       */
       client: string;
       /** The worker that sent the command, or called its script. Absent: not known. */
       worker?: number | undefined;
-      /** When the sender opened its connection, ns. A command may reach the server after its process has died. Absent: not known. */
+      /**
+       * When the sender opened its connection, ns. A command may reach the server after its process has died. Absent:
+       * not known.
+       */
       connectedNs?: number | undefined;
-      /** The server ran the command at most this long before the time of the event, ns. Absent: `serverMs` tells when it did. */
+      /**
+       * The server ran the command at most this long before the time of the event, ns. Absent: `serverMs` tells when it
+       * did.
+       */
       timeErrorNs?: number | undefined;
       /** `file:line` of the call that sent the command or its script. Only the defects of a search have it. */
       place?: string | undefined;
@@ -162,20 +209,29 @@ export type TraceDetail =
       scriptArgs?: readonly string[] | undefined;
     }
   | {
-      /** A keyspace event. It comes over another connection than the commands. So its place in their order is not certain. */
+      /**
+       * A keyspace event. It comes over another connection than the commands. So its place in their order is not
+       * certain.
+       */
       kind: "expired" | "evicted";
       node: number;
       db?: number;
       physicalKey: string;
     }
   | {
-      /** The server's clock, in ms since the epoch, read just before this event. It relates the commands' times to the run's clock. */
+      /**
+       * The server's clock, in ms since the epoch, read just before this event. It relates the commands' times to the
+       * run's clock.
+       */
       kind: "clock";
       node: number;
       serverMs: number;
     }
   | {
-      /** The workers that have used a client address, oldest first. It is recorded last, and overrides the `worker` of commands. */
+      /**
+       * The workers that have used a client address, oldest first. It is recorded last, and overrides the `worker` of
+       * commands.
+       */
       kind: "owners";
       node: number;
       client: string;
@@ -194,8 +250,9 @@ export type TraceDetail =
       node: number;
       db?: number;
       /**
-       * The time of the reading, by the server's clock. The event is then at the right place in the order of the commands. A stored history may
-       * not have this time. There, the event may come before commands that the server executed earlier.
+       * The time of the reading, by the server's clock. The event is then at the right place in the order of the
+       * commands. A stored history may not have this time. There, the event may come before commands that the server
+       * executed earlier.
        */
       serverMs?: number;
       physicalKey: string;
@@ -204,8 +261,8 @@ export type TraceDetail =
     }
   | {
       /**
-       * From now on, all commands on the keys of the lock are recorded. The key in Redis is `before`, then the key of the
-       * lock, then `after`. It may be missing, for example if the lock declares no keys.
+       * From now on, all commands on the keys of the lock are recorded. The key in Redis is `before`, then the key of
+       * the lock, then `after`. It may be missing, for example if the lock declares no keys.
        */
       kind: "watching";
       node: number;
@@ -230,7 +287,9 @@ export type TraceDetail =
 /** A command that a Redis server executed. */
 export type CommandDetail = Extract<TraceDetail, { kind: "command" }>;
 
-/** A longer argument, such as a token or the digest of a script, is cut to its first characters. The key is never cut. */
+/**
+ * A longer argument, such as a token or the digest of a script, is cut to its first characters. The key is never cut.
+ */
 const WHOLE_WORD = 24;
 
 /** The text of a command: `SET lock:k1 3f69ad99… NX PX 1000`. */
@@ -246,15 +305,15 @@ export function commandText({
 }
 
 /**
- * `invoke`: an operation begins. `ok`: it happened. `fail`: it certainly did not happen. `info`: it is not known whether it happened, for
- * example after a timeout. `info` is also used for facts that have no beginning.
+ * `invoke`: an operation begins. `ok`: it happened. `fail`: it certainly did not happen. `info`: it is not known
+ * whether it happened, for example after a timeout. `info` is also used for facts that have no beginning.
  */
 export type Phase = "invoke" | "ok" | "fail" | "info";
 
 export interface HistoryEvent {
   /**
-   * Nanoseconds since the start of the run, by the monotonic clock. A grant has the time after `acquire` returned. A release or an effect has the
-   * time before the call.
+   * Nanoseconds since the start of the run, by the monotonic clock. A grant has the time after `acquire` returned. A
+   * release or an effect has the time before the call.
    */
   atNs: number;
   /** From 1. */

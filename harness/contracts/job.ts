@@ -23,7 +23,10 @@ export interface Job {
   idempotent?: boolean;
   /** True: the job needs a fencing token, so it cannot run with locks that have none. */
   needsFencing?: boolean;
-  /** Does the job. If it rejects, the job has failed: the worker releases the lock, and the queue delivers the job again. */
+  /**
+   * Does the job. If it rejects, the job has failed: the worker releases the lock, and the queue delivers the job
+   * again.
+   */
   perform(execution: JobExecution): Promise<void>;
 }
 
@@ -33,8 +36,8 @@ export interface JobModule {
 }
 
 /**
- * The effect log is a Redis server without faults, which records what the jobs did. An effect names its execution. If a client sends the same
- * effect again, the effect log counts it only once.
+ * The effect log is a Redis server without faults, which records what the jobs did. An effect names its execution. If a
+ * client sends the same effect again, the effect log counts it only once.
  */
 export interface Witness {
   /** Records an effect of this execution: an e-mail sent, a webhook called. */
@@ -44,8 +47,8 @@ export interface Witness {
   /** Writes a shared document without checking its version. */
   write(document: string, value: number): Promise<EffectOutcome>;
   /**
-   * Writes with a fencing token. The effect log refuses the write if it has seen a higher token for this document. With `--fencing off`, it
-   * accepts every write, and marks in its log those that it would have refused.
+   * Writes with a fencing token. The effect log refuses the write if it has seen a higher token for this document. With
+   * `--fencing off`, it accepts every write, and marks in its log those that it would have refused.
    */
   writeFenced(document: string, value: number, fencingToken: number): Promise<EffectOutcome>;
 }

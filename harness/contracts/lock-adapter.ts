@@ -1,7 +1,10 @@
 import type { Clock } from "./clock.ts";
 import type { NeededPackage } from "./module-ref.ts";
 
-/** The address of a Redis server for the client of a lock. If the run has a fault proxy, this is an address of the proxy. */
+/**
+ * The address of a Redis server for the client of a lock. If the run has a fault proxy, this is an address of the
+ * proxy.
+ */
 export interface LockNode {
   host: string;
   port: number;
@@ -15,16 +18,19 @@ export interface LockNode {
   /** Database number. */
   db: number;
   /**
-   * The source address for connections of this worker, such as `127.0.1.2`. The proxy recognises the worker by this address, so that a
-   * partition can name a worker. If your client library cannot set a source address, ignore it.
+   * The source address for connections of this worker, such as `127.0.1.2`. The proxy recognises the worker by this
+   * address, so that a partition can name a worker. If your client library cannot set a source address, ignore it.
    */
   localAddress?: string;
   /**
-   * Present if sentinels name the primary. The client asks them for its address, and asks again when the primary is gone. `host` and
-   * `port` are the address of the primary at the start.
+   * Present if sentinels name the primary. The client asks them for its address, and asks again when the primary is
+   * gone. `host` and `port` are the address of the primary at the start.
    */
   sentinel?: SentinelAddress;
-  /** Present if this is a Redis Cluster, which counts as one node. It needs a cluster client: `new Cluster(node.cluster.nodes)`. */
+  /**
+   * Present if this is a Redis Cluster, which counts as one node. It needs a cluster client:
+   * `new Cluster(node.cluster.nodes)`.
+   */
   cluster?: { nodes: { host: string; port: number }[] };
 }
 
@@ -45,9 +51,15 @@ export interface LockContext {
   clock: Clock;
   /** A clock in ms that never jumps, to measure how long something took. Absent: use `performance.now()`. */
   monotonicMs?: () => number;
-  /** Time limit for one Redis command, in ms. Absent: use the default of the client library. Many libraries then wait for ever. */
+  /**
+   * Time limit for one Redis command, in ms. Absent: use the default of the client library. Many libraries then wait
+   * for ever.
+   */
   commandTimeoutMs?: number | undefined;
-  /** True with `--rate max --keys N`: `acquire` should wait for a held key, if the lock has a way to. After a refusal, the worker asks again. */
+  /**
+   * True with `--rate max --keys N`: `acquire` should wait for a held key, if the lock has a way to. After a refusal,
+   * the worker asks again.
+   */
   mayWait?: boolean | undefined;
   /** The options of your lock, from the command line or the configuration. */
   options: Readonly<Record<string, unknown>>;
@@ -65,7 +77,10 @@ export interface LockCapabilities {
    * - `own`: a TTL that the lock may choose itself.
    */
   lease?: "ttl" | "connection" | "never" | "own";
-  /** `atomic`: one step grants the lock and makes the fencing token. `non-atomic`: these are two steps. `none`: it has no fencing token. */
+  /**
+   * `atomic`: one step grants the lock and makes the fencing token. `non-atomic`: these are two steps. `none`: it has
+   * no fencing token.
+   */
   fencing: "atomic" | "non-atomic" | "none";
   /** How many independent Redis servers the lock needs: 1, or more for a lock that needs a majority, such as 5. */
   nodes: number;
@@ -84,8 +99,8 @@ export interface LockCapabilities {
   /** True: when a job is done, its key is refused for some time. So every job needs another key. */
   oncePerKey?: boolean;
   /**
-   * What `commandTimeoutMs` does. `full`, the default: it limits every command. `unsent`: it limits only commands that the client could
-   * not write yet. `none`: the client has no such limit.
+   * What `commandTimeoutMs` does. `full`, the default: it limits every command. `unsent`: it limits only commands that
+   * the client could not write yet. `none`: the client has no such limit.
    */
   commandTimeout?: "full" | "unsent" | "none";
   /** False: the lock cannot ask sentinels for the primary. It is then refused with the topology `sentinel`. */
@@ -93,8 +108,8 @@ export interface LockCapabilities {
   /** False: the lock has no cluster client. It is then refused with the topology `cluster`. */
   cluster?: boolean;
   /**
-   * The longest time for one acquire, extend or release, in ms, with all retries, as the library documents it. Absent: an operation counts
-   * as hanging after TTL + 5 s.
+   * The longest time for one acquire, extend or release, in ms, with all retries, as the library documents it. Absent:
+   * an operation counts as hanging after TTL + 5 s.
    */
   budgetMs?: number;
 }
@@ -120,7 +135,10 @@ export interface NodeError {
   error: unknown;
 }
 
-/** A lock in another process times its calls there, so that the way to this process is not in the figures. The checks do not use this time. */
+/**
+ * A lock in another process times its calls there, so that the way to this process is not in the figures. The checks do
+ * not use this time.
+ */
 interface OwnTime {
   tookNs?: number | undefined;
 }
@@ -133,14 +151,20 @@ export type AcquireOutcome = OwnTime &
         token: string;
         /** Grows with every grant of the key. Absent: the lock has no fencing tokens. */
         fencingToken?: number;
-        /** Until when the worker has the lock, as the lock promises it: ms since the epoch, by the wall clock of the worker. */
+        /**
+         * Until when the worker has the lock, as the lock promises it: ms since the epoch, by the wall clock of the
+         * worker.
+         */
         validUntil?: number;
-        /** True: the lock watches this grant, and calls the listener of `onLost` when its lease ends. A lock with `tellsLoss: false` may say so here. */
+        /**
+         * True: the lock watches this grant, and calls the listener of `onLost` when its lease ends. A lock with
+         * `tellsLoss: false` may say so here.
+         */
         watchesLease?: boolean;
       }
     /**
-     * The lock was not granted. A reason is needed only if nobody holds it, as when a fair lock lets another worker go first. With the
-     * reason `done`, the job of this key is already done. The worker may then acknowledge the delivery.
+     * The lock was not granted. A reason is needed only if nobody holds it, as when a fair lock lets another worker go
+     * first. With the reason `done`, the job of this key is already done. The worker may then acknowledge the delivery.
      */
     | { outcome: "refused"; reason?: string }
     /** An error came back, and the worker certainly does not have the lock. */
@@ -156,7 +180,9 @@ export type ExtendOutcome =
   | { outcome: "unknown"; error: unknown };
 
 interface JobRetry {
-  /** Set by `defineLock` if a lock such as `withLock` ran a failed job again: the time from the failure to the retry. */
+  /**
+   * Set by `defineLock` if a lock such as `withLock` ran a failed job again: the time from the failure to the retry.
+   */
   retriedAfterNs?: number | undefined;
 }
 
@@ -187,8 +213,8 @@ export interface PhysicalKey {
   db: number;
   key: string;
   /**
-   * `lock`, the default: the key exists while a worker has the lock, and only this worker may delete or extend it. `counter` counts fencing
-   * tokens, and `mark` says that a job is done. Both stay after the release.
+   * `lock`, the default: the key exists while a worker has the lock, and only this worker may delete or extend it.
+   * `counter` counts fencing tokens, and `mark` says that a job is done. Both stay after the release.
    */
   role?: "lock" | "counter" | "mark";
 }
@@ -213,7 +239,10 @@ export interface Lock {
   close(): Promise<void>;
   /** True: the lock came without `close`, so what stays open at the end is no defect. */
   readonly staysOpen?: boolean;
-  /** Set by `defineLock` for a lock that runs a function while it is held. `--rate max` calls it without `acquire` and `release`. */
+  /**
+   * Set by `defineLock` for a lock that runs a function while it is held. `--rate max` calls it without `acquire` and
+   * `release`.
+   */
   readonly routine?: RoutineLock;
 }
 
@@ -231,7 +260,8 @@ export interface LockModule {
 }
 
 /**
- * Types a lock module, which has `capabilities` and `createLock`. For a lock that runs a function while it is held, `using` is enough.
+ * Types a lock module, which has `capabilities` and `createLock`. For a lock that runs a function while it is held,
+ * `using` is enough.
  * @example
  * export default defineLock({
  *   using: ({ keyPrefix }) => ({ run: (name, work, ttlMs) => withLock(keyPrefix + name, ttlMs, work) }),
@@ -247,13 +277,14 @@ interface UnclosedLockModule extends Omit<LockModule, "createLock"> {
 }
 
 /**
- * Stops ioredis from asking each server for the maintenance notices of Redis Enterprise. In virtual time, every further command
- * shifts the random delays, and so changes what a stored schedule does.
+ * Stops ioredis from asking each server for the maintenance notices of Redis Enterprise. In virtual time, every further
+ * command shifts the random delays, and so changes what a stored schedule does.
  */
 export const NO_MAINTENANCE_NOTICES = { maintNotifications: "disabled" } as const;
 
 /**
- * The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any.
+ * The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has
+ * any.
  * @example
  * const redis = new Redis(ioredisOptions(context.nodes[0], context));
  */
@@ -294,8 +325,9 @@ export interface IoredisOptions {
 /** A lock that runs a function while it is held: `withLock(name, work)`. */
 interface RoutineLock {
   /**
-   * Acquires the lock, calls `work`, waits for its promise, and releases the lock. If another worker has the lock, `run` throws, or resolves
-   * without calling `work`. A lock that notices that it was lost can give `work` a signal, and abort it then.
+   * Acquires the lock, calls `work`, waits for its promise, and releases the lock. If another worker has the lock,
+   * `run` throws, or resolves without calling `work`. A lock that notices that it was lost can give `work` a signal,
+   * and abort it then.
    */
   run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown>;
   /** Closes every connection and ends every timer. Without it, they may stay open. */
@@ -307,7 +339,10 @@ interface RoutineLock {
 interface RoutineLockModule {
   /** Each worker process calls this once. */
   using(context: LockContext): RoutineLock | Promise<RoutineLock>;
-  /** Default: a lock on one Redis server without fencing tokens. Its TTL and its renewals are read from Redis. Set only what differs. */
+  /**
+   * Default: a lock on one Redis server without fencing tokens. Its TTL and its renewals are read from Redis. Set only
+   * what differs.
+   */
   capabilities?: Partial<LockCapabilities>;
 }
 
@@ -323,7 +358,9 @@ interface RunningRoutine {
   repeatedAtMs?: number;
 }
 
-/** Makes a normal lock module. `acquire` lets the lock run a function, and this function ends when `release` is called. */
+/**
+ * Makes a normal lock module. `acquire` lets the lock run a function, and this function ends when `release` is called.
+ */
 function lockModuleOf({ using, capabilities: given }: RoutineLockModule): LockModule {
   const capabilities: LockCapabilities = {
     renewal: "none",
@@ -405,7 +442,8 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
     },
     redisKeys: () => [],
     async close() {
-      // A worker does not release a lock while it is unsure whether its job was acknowledged. The lock still waits for the end of this work.
+      // A worker does not release a lock while it is unsure whether its job was acknowledged. The lock still waits for
+      // the end of this work.
       const unreleased = [...holds.values()];
       holds.clear();
       for (const { end } of unreleased) end(new Error("the worker ends"));

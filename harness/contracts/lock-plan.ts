@@ -104,16 +104,25 @@ const planWithoutTrials = z.object({
   claimIntervalMs: z.number().positive(),
   /** `inside`: a worker acknowledges the job, then releases the lock. `after`: it releases the lock first. */
   ack: z.enum(["inside", "after"]),
-  /** True: the queue cannot acknowledge inside a lock, so an arm with `look` checks and sets a "done" marker there instead. */
+  /**
+   * True: the queue cannot acknowledge inside a lock, so an arm with `look` checks and sets a "done" marker there
+   * instead.
+   */
   usesDoneMarker: z.boolean().optional(),
   /** True: each lock also runs every round with a plain handler, which only locks, works and unlocks. */
   hasPlainHandler: z.boolean().optional(),
-  /** What a worker does with a job if the lock is refused. `leave`: the queue delivers it again. `drop`: the worker acknowledges it. */
+  /**
+   * What a worker does with a job if the lock is refused. `leave`: the queue delivers it again. `drop`: the worker
+   * acknowledges it.
+   */
   onSkip: z.enum(["leave", "drop"]),
   fencing: z.enum(["on", "off"]),
   queue: moduleRef.extend({ options: options.exactOptional() }),
   queueOn: z.enum(["lock", "own"]),
-  /** True: in virtual time, too, the faults of the lock's server reach the queue. Absent: a model that no fault reaches replaces `streams`. */
+  /**
+   * True: in virtual time, too, the faults of the lock's server reach the queue. Absent: a model that no fault reaches
+   * replaces `streams`.
+   */
   faultsReachQueue: z.boolean().optional(),
   /** `idempotent`: doing the job twice does no harm. */
   job: moduleRef.extend({ time: jobTime, idempotent: z.boolean().optional() }),
@@ -144,7 +153,10 @@ const planWithoutTrials = z.object({
   rounds: z.array(plannedRound).min(1).readonly(),
   /** True: every node is reached through the fault proxy. */
   proxied: z.boolean(),
-  /** Only for virtual time. True: a client that repeats a command without a pause gets its replies later, which saves processor time. */
+  /**
+   * Only for virtual time. True: a client that repeats a command without a pause gets its replies later, which saves
+   * processor time.
+   */
   slowsFloods: z.boolean().optional(),
   /** True: the run records all commands of the lock's servers. This costs throughput. */
   trace: z.boolean().optional(),
@@ -152,7 +164,9 @@ const planWithoutTrials = z.object({
   traceBy: z.literal("proxy").optional(),
   /** True: workers on real processes time plain round trips beside the calls of the lock. */
   timesReference: z.boolean().optional(),
-  /** True: Holdfast chose this schedule, as in a search. What no lock can prevent in it is a limit, and no violation. */
+  /**
+   * True: Holdfast chose this schedule, as in a search. What no lock can prevent in it is a limit, and no violation.
+   */
   excusesLimits: z.boolean().optional(),
   /** True: each worker has a host name of its own. Absent: all have that of their machine. */
   hasOwnHosts: z.boolean().optional(),
@@ -165,8 +179,8 @@ const planWithoutTrials = z.object({
 });
 
 /**
- * A scenario that one lock goes through after the comparison. Its plan has one arm and one round. No other round of the run has the same
- * number.
+ * A scenario that one lock goes through after the comparison. Its plan has one arm and one round. No other round of the
+ * run has the same number.
  */
 const plannedTrial = z.object({
   scenario: z.string(),
@@ -189,8 +203,9 @@ const plannedTrial = z.object({
 });
 
 /**
- * The plan of a lock experiment. All random choices are already made. The plan can be printed, stored and run again. Each worker
- * gets it without the rounds and the trials. Unknown fields are kept, because a later version may have written the plan.
+ * The plan of a lock experiment. All random choices are already made. The plan can be printed, stored and run again.
+ * Each worker gets it without the rounds and the trials. Unknown fields are kept, because a later version may have
+ * written the plan.
  */
 const lockPlanSchema = planWithoutTrials.extend({
   /** The scenarios that the locks go through after the comparison. */
@@ -224,8 +239,8 @@ const KNOWN_TIMES = new Set([
 ]);
 
 /**
- * The sum of all other times of a plan, ms. Any of them may make a worker wait. So a round waits this much longer for its last jobs, and the
- * checks allow as much: a new option needs no change there.
+ * The sum of all other times of a plan, ms. Any of them may make a worker wait. So a round waits this much longer for
+ * its last jobs, and the checks allow as much: a new option needs no change there.
  */
 export function otherTimesMs(plan: LockPlan): number {
   return Object.entries(plan).reduce(
@@ -292,7 +307,10 @@ const consistentPlan = lockPlanSchema.loose().superRefine((plan, context) => {
  */
 export const parseLockPlan = (value: unknown): LockPlan => consistentPlan.parse(value);
 
-/** The plan with its fields in the order in which it is parsed. So a stored plan that is written again has the same bytes. */
+/**
+ * The plan with its fields in the order in which it is parsed. So a stored plan that is written again has the same
+ * bytes.
+ */
 export function inFieldOrder(plan: LockPlan): LockPlan {
   const names = Object.keys(lockPlanSchema.shape) as (keyof LockPlan)[];
   return Object.fromEntries(names.filter((name) => name in plan).map((name) => [name, plan[name]])) as LockPlan;

@@ -3,8 +3,8 @@ export interface ModuleRef {
   /** Its name in plans, results and reports, such as `set-nx`. */
   name: string;
   /**
-   * The absolute path of the module. It can be a `.ts`, `.mts`, `.js`, `.mjs` or `.cjs` file. If a built-in module has several workloads,
-   * the name follows: `/dist/workloads/locks/set-nx.js#set-nx-fenced`.
+   * The absolute path of the module. It can be a `.ts`, `.mts`, `.js`, `.mjs` or `.cjs` file. If a built-in module has
+   * several workloads, the name follows: `/dist/workloads/locks/set-nx.js#set-nx-fenced`.
    */
   path: string;
 }
@@ -21,13 +21,18 @@ export const BRIDGED_LANGUAGES = [
 
 export type BridgedLanguage = (typeof BRIDGED_LANGUAGES)[number];
 
-/** True: the lock runs in a process of another language. With the option `bridge`, its file is a program that speaks to the worker itself. */
+/**
+ * True: the lock runs in a process of another language. With the option `bridge`, its file is a program that speaks to
+ * the worker itself.
+ */
 export function isBridged({ path, options }: { path: string; options?: Readonly<Record<string, unknown>> }): boolean {
   if (BRIDGED_LANGUAGES.some(({ ending }) => path.endsWith(ending))) return true;
   return options?.bridge === true && !/\.[cm]?[jt]sx?(#.*)?$/.test(path);
 }
 
-/** An npm package that a workload needs, with the version for which it was written. Any version of the same major works. */
+/**
+ * An npm package that a workload needs, with the version for which it was written. Any version of the same major works.
+ */
 export interface NeededPackage {
   name: string;
   version: string;
@@ -41,8 +46,8 @@ export interface RegistryEntry {
   /** One sentence, without a full stop at the end. */
   summary: string;
   /**
-   * The path of the module below `workloads`, without its ending: `locks/redlock`. If its default export has several workloads, the name
-   * follows: `locks/set-nx#set-nx-fenced`.
+   * The path of the module below `workloads`, without its ending: `locks/redlock`. If its default export has several
+   * workloads, the name follows: `locks/set-nx#set-nx-fenced`.
    */
   module: string;
   /** The npm package that the user must install: `redlock@5.0.0-beta.2`. */
@@ -66,11 +71,14 @@ export interface LockRegistryEntry extends RegistryEntry {
   /** For a broken lock: the wrong assumption of its author, one sentence without a full stop at the end. */
   wrongThought?: string;
   /**
-   * For a broken lock: the scenario that shows the mistake, and the check that must find it. `and` has other checks that find it.
-   * `isHarmless`: the mistake violates no property, so a warning is enough.
+   * For a broken lock: the scenario that shows the mistake, and the check that must find it. `and` has other checks
+   * that find it. `isHarmless`: the mistake violates no property, so a warning is enough.
    */
   caughtBy?: { scenario: string; check: string; and?: readonly string[]; isHarmless?: boolean };
-  /** For a sound lock: the scenarios that it cannot survive, each with the reason. In all others, no check may find anything. */
+  /**
+   * For a sound lock: the scenarios that it cannot survive, each with the reason. In all others, no check may find
+   * anything.
+   */
   soundBut?: Readonly<Record<string, string>>;
   /** For the lock of a queue: the name of this queue. The lock works with no other. */
   queue?: string;

@@ -1,7 +1,7 @@
 /**
- * A lock that is always correct. It tests the checks: they must not find anything. Its server is part of the process that runs the
- * experiment, where no fault reaches it. A worker has a key until it releases it or its connection closes. The messages are lines of JSON.
- * Each request has one reply with the same id.
+ * A lock that is always correct. It tests the checks: they must not find anything. Its server is part of the process
+ * that runs the experiment, where no fault reaches it. A worker has a key until it releases it or its connection
+ * closes. The messages are lines of JSON. Each request has one reply with the same id.
  */
 export const MUTEX_SERVER = "mutex-server";
 

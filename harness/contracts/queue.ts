@@ -16,14 +16,21 @@ export interface Delivery extends QueuedJob {
   id: string;
   /** 1 for the first delivery of this job to any worker, 2 for the second, and so on. */
   attempt: number;
-  /** Resolves with `true` if this is still the latest delivery of the job. `false`: another worker has the job, or it is done. Rejects if the queue cannot say. */
+  /**
+   * Resolves with `true` if this is still the latest delivery of the job. `false`: another worker has the job, or it is
+   * done. Rejects if the queue cannot say.
+   */
   look(): Promise<boolean>;
   /**
-   * Acknowledges the job, and resolves when the queue has confirmed it. It can be called again. Rejects with a `DeliveryGoneError` if
-   * another worker has the job by now. After any other error, it is not known whether the job is acknowledged.
+   * Acknowledges the job, and resolves when the queue has confirmed it. It can be called again. Rejects with a
+   * `DeliveryGoneError` if another worker has the job by now. After any other error, it is not known whether the job is
+   * acknowledged.
    */
   ack(): Promise<void>;
-  /** A record that the job is done, which outlives this delivery. Only a queue that cannot acknowledge inside a lock needs it. */
+  /**
+   * A record that the job is done, which outlives this delivery. Only a queue that cannot acknowledge inside a lock
+   * needs it.
+   */
   doneMarker?: { exists(): Promise<boolean>; set(): Promise<void> };
 }
 
@@ -34,7 +41,10 @@ export interface DeliveryGoneError extends Error {
 
 /** A message from the queue to a worker. */
 export interface QueueEvent {
-  /** `stalled`: the job had no lock, and another worker gets it. `lock lost`: a renewal failed. `failed`: the queue does not deliver it again. */
+  /**
+   * `stalled`: the job had no lock, and another worker gets it. `lock lost`: a renewal failed. `failed`: the queue does
+   * not deliver it again.
+   */
   event: "stalled" | "lock lost" | "failed" | "error";
   job?: string | undefined;
   message?: string;
@@ -81,11 +91,14 @@ export interface QueueProducer {
   add(job: QueuedJob): Promise<void>;
   /** How many messages are waiting (never delivered) and pending (delivered, but not acknowledged). */
   depth(): Promise<{ waiting: number; pending: number }>;
-  /** Makes all scheduled retries due now. Needed if workers schedule retries by their own clocks, which a fault may have set ahead. */
+  /**
+   * Makes all scheduled retries due now. Needed if workers schedule retries by their own clocks, which a fault may have
+   * set ahead.
+   */
   promoteRetries?(): Promise<void>;
   /**
-   * How many of these commands, counted by their names in lower case, were the queue's. Without this, a run in which queue and lock share a
-   * server cannot say how many commands the lock sends.
+   * How many of these commands, counted by their names in lower case, were the queue's. Without this, a run in which
+   * queue and lock share a server cannot say how many commands the lock sends.
    */
   countOwnCommands?(calls: Readonly<Record<string, number>>): number;
   close(): Promise<void>;
@@ -101,5 +114,8 @@ export interface QueueModule {
   changedDefaults?: readonly ChangedDefault[];
 }
 
-/** The `attempts` of the BullMQ jobs that Holdfast adds. It is an ordinary value, so that a handler which wastes attempts loses jobs. */
+/**
+ * The `attempts` of the BullMQ jobs that Holdfast adds. It is an ordinary value, so that a handler which wastes
+ * attempts loses jobs.
+ */
 export const BULLMQ_ATTEMPTS = 3;

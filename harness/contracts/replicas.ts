@@ -19,9 +19,14 @@ export interface AppContext {
   readonly id: string;
   /** A name for its database. It stays the same after a restart, and no other replica or schedule has it. */
   readonly storageName: string;
-  /** The methods of the server. Each call is a request, and gives a promise that rejects if the request or its answer is lost. */
+  /**
+   * The methods of the server. Each call is a request, and gives a promise that rejects if the request or its answer is
+   * lost.
+   */
   readonly api: Data;
-  /** Sends a copy of the message to the replica with the id `to`, or to all others. A client sends only to its server. */
+  /**
+   * Sends a copy of the message to the replica with the id `to`, or to all others. A client sends only to its server.
+   */
   send(message: unknown, to?: string | null): void;
 }
 
@@ -41,14 +46,19 @@ export interface PastAction {
   readonly error?: unknown;
 }
 
-/** An application whose replicas sync. It needs one way to sync: a library, `state` and `merge`, `receive`, or `server`. */
+/**
+ * An application whose replicas sync. It needs one way to sync: a library, `state` and `merge`, `receive`, or `server`.
+ */
 export interface ReplicasDefinition<App = Data, View = Data> {
   /**
    * Makes each replica and the server a device, with its own globals and its own storage.
    * `fetch` and `WebSocket` then reach `server`. Write the value as a literal, because it is read before the file runs.
    */
   environment?: "browser" | "node";
-  /** Replaces imports on each device, by a file's path or by the exports themselves. `"@/*": "./src/*"` defines an alias. */
+  /**
+   * Replaces imports on each device, by a file's path or by the exports themselves. `"@/*": "./src/*"` defines an
+   * alias.
+   */
   mocks?: Readonly<Record<string, string | object>>;
   /** Adds globals to each device. A plain object extends a browser's object of that name, such as `navigator`. */
   globals?: Readonly<Record<string, unknown>>;
@@ -65,7 +75,10 @@ export interface ReplicasDefinition<App = Data, View = Data> {
    */
   sharesModules?: boolean;
 
-  /** Starts a replica. Its result is the `app` of the other functions. With `environment`, it is optional, and also runs after a restart. */
+  /**
+   * Starts a replica. Its result is the `app` of the other functions. With `environment`, it is optional, and also runs
+   * after a restart.
+   */
   create(context: AppContext): Awaitable<App>;
   /** What a user can do, by name. */
   actions: Readonly<Record<string, (app: App, pick: Picker) => unknown>>;
@@ -78,17 +91,23 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   view(app: App): Awaitable<View>;
   /** Throws, or returns false, if a user must never see this view. `app` is the replica that shows it. */
   check?(view: View, app: App): unknown;
-  /** Throws, or returns false, if the view on which all agree at the end is wrong for these actions. They are in the order in which they began. */
+  /**
+   * Throws, or returns false, if the view on which all agree at the end is wrong for these actions. They are in the
+   * order in which they began.
+   */
   checkAtRest?(view: View, history: readonly PastAction[]): unknown;
   /**
-   * Whether an action that is lost beside a concurrent one fails the run: always, never, or for the named actions. By default it does,
-   * unless the two actions conflict, as an edit and a removal do.
+   * Whether an action that is lost beside a concurrent one fails the run: always, never, or for the named actions. By
+   * default it does, unless the two actions conflict, as an edit and a removal do.
    */
   losesNoUpdate?: boolean | readonly string[];
 
   /** Returns the `Y.Doc`. */
   yjs?(app: App): unknown;
-  /** Returns a `DocHandle`, or the document in a property of the application. Holdfast replaces that property after a merge. */
+  /**
+   * Returns a `DocHandle`, or the document in a property of the application. Holdfast replaces that property after a
+   * merge.
+   */
   automerge?(app: App): unknown;
   /** Returns the `LoroDoc`. */
   loro?(app: App): unknown;
@@ -102,8 +121,8 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   receive?(app: App, message: Data, from: string): unknown;
 
   /**
-   * Makes the server, whose methods the clients call through `api`. With `environment`, it may return `{ fetch(request), websocket(socket, request) }`
-   * or a Node listener such as an Express app, or call `listen`.
+   * Makes the server, whose methods the clients call through `api`. With `environment`, it may return
+   * `{ fetch(request), websocket(socket, request) }` or a Node listener such as an Express app, or call `listen`.
    */
   server?(context: AppContext): unknown;
   /** Catches up with the server, or with the replica that has the id `peer`. */
@@ -124,7 +143,10 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   network?: NetworkNeeds & {
     /** True: a request may reach the server twice, as when a proxy retries it. */
     readonly repeatsRequests?: boolean;
-    /** True: the transport delivers a message again after `receive` or `merge` has thrown, as a queue with acknowledgements does. */
+    /**
+     * True: the transport delivers a message again after `receive` or `merge` has thrown, as a queue with
+     * acknowledgements does.
+     */
     readonly retriesRejected?: boolean;
   };
   /** The longest time that a replica may stay offline. 0: long absences are not tested. Default: no limit. */

@@ -1,11 +1,11 @@
 /**
- * A reporter makes a text or files from a result. Every function is optional. If a reporter throws, the error is shown, and the result is
- * still stored.
+ * A reporter makes a text or files from a result. Every function is optional. If a reporter throws, the error is shown,
+ * and the result is still stored.
  */
 export interface Reporter<Result> {
   /**
-   * Called when a run begins, for example to send a message. The run does not wait for it. It is not called when `harness report` makes
-   * the reports of a stored run again.
+   * Called when a run begins, for example to send a message. The run does not wait for it. It is not called when
+   * `harness report` makes the reports of a stored run again.
    */
   onBegin?(begin: RunBegin, context: ReporterContext): ReporterOutput | undefined | Promise<ReporterOutput | undefined>;
   /** Called when the result is complete and stored. Returns files for the run folder, or a text for stdout. */
@@ -39,6 +39,8 @@ export interface ReporterOutput {
   stdout?: string;
   /** The name of each file in the run folder, with its content. */
   files?: Readonly<Record<string, string>>;
-  /** The absolute path of each file to which a text is appended, such as that in GITHUB_STEP_SUMMARY, with this text. */
+  /**
+   * The absolute path of each file to which a text is appended, such as that in GITHUB_STEP_SUMMARY, with this text.
+   */
   append?: Readonly<Record<string, string>>;
 }

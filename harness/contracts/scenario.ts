@@ -25,7 +25,10 @@ export interface ScenarioJob {
   forMs: number;
 }
 
-/** A run of one lock, for some seconds. It has no control. Instead, the reach conditions say whether the run can show a mistake. */
+/**
+ * A run of one lock, for some seconds. It has no control. Instead, the reach conditions say whether the run can show a
+ * mistake.
+ */
 export interface ScenarioPlan {
   /** Absent: one server, or several independent servers if the lock needs them. */
   topology?: Extract<TopologyName, "replicated" | "sentinel">;
@@ -49,7 +52,9 @@ export interface ScenarioPlan {
   queueOn?: LockPlan["queueOn"];
   /** The name of the job. Default: `invoice` for a lock with fencing tokens, otherwise `webhook`. */
   job?: string | undefined;
-  /** Time limit of the client for one Redis command. Absent: the default of the client. Many clients then wait for ever. */
+  /**
+   * Time limit of the client for one Redis command. Absent: the default of the client. Many clients then wait for ever.
+   */
   commandTimeoutMs?: number | undefined;
   /** A list of jobs, a rate of random jobs, or a number of cycles of acquire and release. */
   load:
@@ -73,7 +78,10 @@ export interface ReachCondition {
   name: string;
   /** Why it may not happen on a quiet machine, as a sentence. */
   usualReason?: string;
-  /** True: the search in virtual time also creates this situation, so a JavaScript lock's verdict does not depend on the trial. */
+  /**
+   * True: the search in virtual time also creates this situation, so a JavaScript lock's verdict does not depend on the
+   * trial.
+   */
   isCoveredBySearch?: boolean;
   /** Whether the history of the run shows it. A pure function. */
   reached(round: ArmRound, plan: LockPlan): boolean;
@@ -105,5 +113,7 @@ export interface Scenario {
   weight?: number;
 }
 
-/** How long an outage waits for the client to give up. PHP's read timeout and the retries of redis-py 8 take about 60 s. */
+/**
+ * How long an outage waits for the client to give up. PHP's read timeout and the retries of redis-py 8 take about 60 s.
+ */
 export const LONGEST_OUTAGE_MS = 75_000;

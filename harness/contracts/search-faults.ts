@@ -1,4 +1,5 @@
-// The table of the faults that a search can inject. Each tested Node process loads this file, so it imports nothing: zod is slow to load.
+// The table of the faults that a search can inject. Each tested Node process loads this file, so it imports nothing:
+// zod is slow to load.
 
 /** How long Redis refuses connections in a restart or a failover. */
 export const DOWN_MS = 100;
@@ -6,14 +7,18 @@ export const DOWN_MS = 100;
 export const GRACE_MS = 10_000;
 
 /**
- * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, a write to a server that has
- * replicas, a statement for PostgreSQL, one that reads or writes a table or commits, or a request to the receiver of `--effect-http`.
+ * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, a write to a
+ * server that has replicas, a statement for PostgreSQL, one that reads or writes a table or commits, or a request to
+ * the receiver of `--effect-http`.
  */
 export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres" | "table" | "effect";
 
 /** A fault of a simulation's search. */
 export interface SearchFault {
-  /** What the search tries: each of its lengths, the shortest and the longest, the longest forward and back, or both sides of the command. Absent: one variant. */
+  /**
+   * What the search tries: each of its lengths, the shortest and the longest, the longest forward and back, or both
+   * sides of the command. Absent: one variant.
+   */
   varies?: "length" | "extremes" | "direction" | "side";
   /** The search aims it only at such commands. Absent: at all, also at HTTP requests. */
   needs?: CommandTrait;
@@ -25,7 +30,10 @@ export interface SearchFault {
   losesWrite?: true;
   /** A server is down for a while. */
   refusesConnections?: true;
-  /** True: only `harness app` tries it by default. A simulation must name it, so that its seeds draw what they always drew. */
+  /**
+   * True: only `harness app` tries it by default. A simulation must name it, so that its seeds draw what they always
+   * drew.
+   */
   isOptional?: true;
   /** What happens to the sender of the command, as the rest of a sentence. */
   effect(variant: { length: string; isBack: boolean; isBefore: boolean; isInside?: boolean }): string;
@@ -70,7 +78,8 @@ const table = {
     written: {},
   },
   reset: {
-    // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
+    // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request
+    // would always lose a job.
     spares: "effect",
     command: "lost",
     effect: () => "the connection broke before the command arrived",

@@ -19,12 +19,19 @@ export interface Sim {
 
   /** Starts a file as processes. The path is relative to the simulation. */
   spawn(file: string | URL, options?: SpawnOptions): ProcessGroup;
-  /** Answers the HTTP and HTTPS requests that processes send to this host. If the handler throws, the connection breaks. */
+  /**
+   * Answers the HTTP and HTTPS requests that processes send to this host. If the handler throws, the connection breaks.
+   */
   service(host: string, handler: (request: Request) => Response | Promise<Response>): void;
 
-  /** A property that is checked after every event from now on. It is violated if the function throws or returns false. */
+  /**
+   * A property that is checked after every event from now on. It is violated if the function throws or returns false.
+   */
   always(name: string, check: () => unknown): void;
-  /** A situation that some schedule must reach, or the run is UNKNOWN. It is reached when the function returns a truthy value. */
+  /**
+   * A situation that some schedule must reach, or the run is UNKNOWN. It is reached when the function returns a truthy
+   * value.
+   */
   sometimes(name: string, isReached: () => unknown): void;
 
   /** Lets this time pass, or runs the function. The faults of the search strike only here. */
@@ -52,8 +59,8 @@ export interface SpawnOptions {
 export interface ProcessGroup {
   readonly processes: readonly SimProcess[];
   /**
-   * Sends an HTTP request to the processes in turn, as a load balancer does. It waits until one of them listens, and up to 1 s
-   * more if the one whose turn it is still starts.
+   * Sends an HTTP request to the processes in turn, as a load balancer does. It waits until one of them listens, and up
+   * to 1 s more if the one whose turn it is still starts.
    */
   fetch(path: string, init?: RequestInit): Promise<Response>;
 }
@@ -103,8 +110,8 @@ export interface RedisDeclaration {
 }
 
 /**
- * What makes the tables: a function, SQL files or folders of them, or a command such as `npx prisma migrate deploy`. True: an empty database.
- * It runs once, and what it leaves is the start of each schedule.
+ * What makes the tables: a function, SQL files or folders of them, or a command such as `npx prisma migrate deploy`.
+ * True: an empty database. It runs once, and what it leaves is the start of each schedule.
  */
 export type PostgresOption =
   true | (() => unknown) | string | URL | readonly (string | URL | { command: string })[] | { command: string };
@@ -114,7 +121,10 @@ export interface SimulationOptions {
   postgres?: PostgresOption | undefined;
   /** Further servers and replicas, beside that of `sim.redis`. */
   redis?: readonly RedisDeclaration[] | undefined;
-  /** The wall clock at the start: `"2026-03-29T00:59:00Z"`. Default: 2026-01-01 at 00:00 UTC, and the search also tries moments before midnight. */
+  /**
+   * The wall clock at the start: `"2026-03-29T00:59:00Z"`. Default: 2026-01-01 at 00:00 UTC, and the search also tries
+   * moments before midnight.
+   */
   start?: string | Date | undefined;
   /** The faults that the search tries. Default: all. */
   faults?: readonly CommandFaultName[] | "none" | undefined;

@@ -1,4 +1,5 @@
-// Lists the conditions that a pass would rest on, but that the definition does not declare. Each makes the verdict UNKNOWN.
+// Lists the conditions that a pass would rest on, but that the definition does not declare. Each makes the verdict
+// UNKNOWN.
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Property } from "../verdict/property.ts";
 import type { EvidenceCounter } from "./world/coverage.ts";

@@ -1,5 +1,5 @@
-// Demonstrates the benefit of a CRDT, by running the same short schedules on it and on last-writer-wins rows, with one kind of fault
-// at a time.
+// Demonstrates the benefit of a CRDT, by running the same short schedules on it and on last-writer-wins rows, with one
+// kind of fault at a time.
 
 import { Random } from "../core/random-stream.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
@@ -20,8 +20,8 @@ const SCHEDULES = 200;
 const MESSAGE_FAULT_ONE_IN = 4;
 
 /**
- * Compares the tested CRDT with last-writer-wins rows under each fault. Needs no worker thread, because both are built in and finish
- * within a second.
+ * Compares the tested CRDT with last-writer-wins rows under each fault. Needs no worker thread, because both are built
+ * in and finish within a second.
  */
 export async function compareWithBaseline(
   baseline: CrdtRef,
@@ -47,7 +47,10 @@ export async function compareWithBaseline(
   return { ...result, example: await describeLostPrice(rows, seed) };
 }
 
-/** The lost-update example of `harness lab`: one region changes a product's price, while another concurrently changes its stock. */
+/**
+ * The lost-update example of `harness lab`: one region changes a product's price, while another concurrently changes
+ * its stock.
+ */
 const LOST_PRICE: Recording = {
   regions: 2,
   deep: false,
@@ -68,8 +71,8 @@ const LOST_PRICE: Recording = {
 };
 
 /**
- * Replays LOST_PRICE on last-writer-wins rows, and labels the fields "price" and "stock" for the report. Returns undefined if no
- * update is lost.
+ * Replays LOST_PRICE on last-writer-wins rows, and labels the fields "price" and "stock" for the report. Returns
+ * undefined if no update is lost.
  */
 async function describeLostPrice({ world }: Runner, seed: number): Promise<Baseline["example"]> {
   const { recording: _, values: __, ...example } = await replayRecording(world.adapter, LOST_PRICE);
@@ -86,8 +89,8 @@ async function describeLostPrice({ world }: Runner, seed: number): Promise<Basel
 }
 
 /**
- * Builds a schedule of writes 10 ms apart, each replicated to all regions unless `fault` interferes. The writes are identical for
- * every fault.
+ * Builds a schedule of writes 10 ms apart, each replicated to all regions unless `fault` interferes. The writes are
+ * identical for every fault.
  */
 function makeSchedule(random: Random, regions: number, fault: (typeof FAULTS)[number]): Int32Array {
   const integers = Array<number>(HEADER).fill(0).with(HEAD.regions, regions);

@@ -13,13 +13,14 @@ import { Runner } from "./world/runner.ts";
 import type { World } from "./world/world.ts";
 
 /**
- * Migrates counterexample files of format 1. They store each step as integers whose meaning depends on the simulation's state, so the
- * migration runs the steps and records them by name. The tables here must never change, or old files would decode differently.
+ * Migrates counterexample files of format 1. They store each step as integers whose meaning depends on the simulation's
+ * state, so the migration runs the steps and records them by name. The tables here must never change, or old files
+ * would decode differently.
  */
 
 /**
- * A format 1 schedule is an integer array in groups of this size: a header, [pool, finish, deep, random], and then each event's kind
- * and three arguments.
+ * A format 1 schedule is an integer array in groups of this size: a header, [pool, finish, deep, random], and then each
+ * event's kind and three arguments.
  */
 const WIDTH = 4;
 // biome-ignore format: a table
@@ -29,7 +30,10 @@ const CLOCK_STEPS_MS = [
   1, -1, 0, 1, 2, 5, 10, -2, -10, 1, 1_000, -1_000, 1, 30_000, -30_000, 2, 59_999, 60_000, 60_001, -60_001, 1, 120_000,
   -120_000, 3_600_000, -3_600_000, 86_400_000, -86_400_000, 3,
 ];
-/** The order of each built-in CRDT's encodings when format 1 was written. Old files select an encoding by its index in this order. */
+/**
+ * The order of each built-in CRDT's encodings when format 1 was written. Old files select an encoding by its index in
+ * this order.
+ */
 const ENCODINGS = new Map([
   ["yjs", "update-v1 update-v2 diff-v1 diff-v2 diff-of-update own-updates own-merged own-merged-v2"],
   ["automerge", "save changes changes-since save-since sync sync-since own-changes"],
@@ -38,7 +42,10 @@ const ENCODINGS = new Map([
 
 export const integersSchema = z.object({
   regions: z.int().min(2).max(9),
-  /** How operation arguments were generated. With `unit`, every increment is +1 or -1, and every written value is unique. */
+  /**
+   * How operation arguments were generated. With `unit`, every increment is +1 or -1, and every written value is
+   * unique.
+   */
   arguments: z.enum(["any", "unit"]),
   deep: z.boolean(),
   all: z.boolean(),
@@ -68,8 +75,8 @@ export function* recordIntegers(adapter: PreparedAdapter, file: Integers, heartb
   const options = { regions, encodings, heartbeat, maxEvents: Math.max(1, events), allOracles: all };
   const runner = new Runner(adapter, { ...options, arguments: file.arguments });
   const operations = new Operations(runner.world, file.arguments === "unit");
-  // Fill the recording with placeholders, which are replaced by decoded steps just before they run. The placeholders are operations,
-  // so that the runner allocates enough capacity.
+  // Fill the recording with placeholders, which are replaced by decoded steps just before they run. The placeholders
+  // are operations, so that the runner allocates enough capacity.
   const steps = Array<RecordedStep>(events).fill({ event: "operation", region: "", kind: "", field: "" });
   const recording = { regions, deep, all, cells, encodings, finish, random, steps };
   let decided = 0;
@@ -104,8 +111,8 @@ function stepOf(
   if (event === "clock") return { event, region, ms: CLOCK_STEPS_MS[b % CLOCK_STEPS_MS.length]! };
   if (event === "amnesia")
     return { event, region, sameId: (b % 2 === 1 && world.adapter.survives?.includes("identity")) || undefined };
-  // Only operations, clock jumps and total data loss need their own format 1 decoding. The current code decodes the other event kinds
-  // in the same way as format 1.
+  // Only operations, clock jumps and total data loss need their own format 1 decoding. The current code decodes the
+  // other event kinds in the same way as format 1.
   if (!EVENTS[KIND[event]]!.choose(world, a, b, c)) return undefined;
   if (event === "send" || event === "forward") world.action.message = world.mail.count;
   return recordStep(world, event);

@@ -1,9 +1,12 @@
-// The schedule generator turns a seed and an index into a schedule. There is only one: a seed repeats with the release that printed
-// it, while a counterexample holds its steps and replays with any later release.
+// The schedule generator turns a seed and an index into a schedule. There is only one: a seed repeats with the release
+// that printed it, while a counterexample holds its steps and replays with any later release.
 import { UsageError } from "../core/errors.ts";
 import { type Warning, warning } from "../verdict/warnings.ts";
 
-/** Results record this version, so that `compare` and `replay` know whether two seeds mean the same. Increase it when they would not. */
+/**
+ * Results record this version, so that `compare` and `replay` know whether two seeds mean the same. Increase it when
+ * they would not.
+ */
 export const GENERATOR = 10;
 /** The earlier version whose stored plans can still be repeated, because most of its schedules are the same. */
 const SIMILAR_GENERATOR = 9;

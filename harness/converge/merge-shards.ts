@@ -7,8 +7,8 @@ import { bestFirst, bestOfEachCause } from "./search/found-failures.ts";
 import { judgeOutcome } from "./verdict.ts";
 
 /**
- * Returns the plan fields that must match across all shards of a search. Threads and paths are omitted, because they affect no
- * schedule.
+ * Returns the plan fields that must match across all shards of a search. Threads and paths are omitted, because they
+ * affect no schedule.
  */
 export function campaignOf({ shard: _, threads: _threads, journal: _journal, crdts, ...rest }: ConvergePlan) {
   return { ...rest, crdts: crdts.map(({ name, argument, options }) => ({ name, argument, options })) };
@@ -32,8 +32,8 @@ interface MergedCampaign {
 }
 
 /**
- * Merges the results of a search's shards, each of which must appear once. Counts and coverage are summed, and the shortest failures
- * of each cause are kept, so the failures do not depend on how the search was split.
+ * Merges the results of a search's shards, each of which must appear once. Counts and coverage are summed, and the
+ * shortest failures of each cause are kept, so the failures do not depend on how the search was split.
  */
 export function mergeRuns(
   parts: readonly ShardRun[],
@@ -79,7 +79,8 @@ function isCutShort(
 function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = pieces as [ConvergeCrdt];
   const schedules = sum(pieces, (piece) => piece.schedules);
-  // Sum the shards' durations, so that the schedules per second computed from this total are the mean speed of one machine.
+  // Sum the shards' durations, so that the schedules per second computed from this total are the mean speed of one
+  // machine.
   const elapsedMs = sum(pieces, (piece) => piece.elapsedMs);
   const failed = addCountsByName(pieces.map((piece) => piece.failed));
   return {
@@ -102,6 +103,8 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   };
 }
 
-/** Returns a shard's share of `schedules`. A shard runs the schedules whose number, modulo `count`, equals its `index`. */
+/**
+ * Returns a shard's share of `schedules`. A shard runs the schedules whose number, modulo `count`, equals its `index`.
+ */
 export const countShardSchedules = (schedules: number, { index, count }: Shard): number =>
   Math.max(0, Math.ceil((schedules - index) / count));

@@ -53,8 +53,8 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     isOffered: isAdapter,
     oracles: ["LOST-UPDATE", "ADD-LOST", "RESURRECTED", "DOUBLE-COUNT", "CAUSALITY", "VANISHED", "LIVE-RELOAD"],
   },
-  // The property that acknowledged writes survive has no check of its own. A failure of any check violates it, if the counterexample
-  // shows that the server had acknowledged the lost write.
+  // The property that acknowledged writes survive has no check of its own. A failure of any check violates it, if the
+  // counterexample shows that the server had acknowledged the lost write.
   {
     name: CONFIRMED_WRITES,
     claim: "replicas: convergence",
@@ -140,7 +140,10 @@ const PROPERTIES: readonly ConvergeProperty[] = [
   { name: "determinism", claim: "replicas: no crash", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
 ];
 
-/** Returns the name of the property that a check tests. An adapter's custom check is reported as a property with its own name. */
+/**
+ * Returns the name of the property that a check tests. An adapter's custom check is reported as a property with its own
+ * name.
+ */
 export const propertyOfOracle = (oracle: string): string =>
   PROPERTIES.find(({ oracles }) => oracles.includes(oracle as OracleName))?.name ?? oracle;
 
@@ -163,15 +166,15 @@ export const classOfOracle = (oracle: string): string =>
 export const findingTagOfOracle = (check: string): string => findingTag({ check, class: classOfOracle(check) });
 
 /**
- * True if the application showed no user action's effect on the acting replica until it had synced. Its writes can then be checked
- * only against a fault-free, sequential run of the same actions.
+ * True if the application showed no user action's effect on the acting replica until it had synced. Its writes can then
+ * be checked only against a fault-free, sequential run of the same actions.
  */
 export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
   offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
 
 /**
- * Maps each property to the situations that could violate it, such as concurrent writes. The property can pass only if the search
- * produced at least one of them.
+ * Maps each property to the situations that could violate it, such as concurrent writes. The property can pass only if
+ * the search produced at least one of them.
  */
 const BREAKING_SITUATIONS = [
   [RIGHT_VALUES, [SITUATION_LABELS.concurrentWrites, SITUATION_LABELS.concurrentRemove]],
@@ -180,8 +183,8 @@ const BREAKING_SITUATIONS = [
 ] as const;
 
 /**
- * Lists the properties that went untested because no situation that could violate them occurred, such as concurrent writes. Situations
- * that are impossible for this CRDT are ignored.
+ * Lists the properties that went untested because no situation that could violate them occurred, such as concurrent
+ * writes. Situations that are impossible for this CRDT are ignored.
  */
 export function listUnchallengedProperties(crdt: ConvergeCrdt): (keyof typeof MISSING_SITUATIONS)[] {
   const { sometimes, offers = DEFAULT_PROPERTY_NAMES } = crdt;
@@ -233,8 +236,8 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
         ? undefined
         : "Every schedule stopped at another failure before this check could run. Fix that failure first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
-    // If convergence failed, do not pass the property that a new replica catches up. The schedules most likely to violate it stopped
-    // before the new replica joined.
+    // If convergence failed, do not pass the property that a new replica catches up. The schedules most likely to
+    // violate it stopped before the new replica joined.
     if (name === LATE_JOINER && violations.some((each) => each.name === "convergence"))
       return {
         name,

@@ -2,7 +2,10 @@
 
 const NAME = /^[a-z][\w-]{0,15}$/i;
 
-/** Whether a replica id belongs to a region. After total data loss, a region's new replica gets a numeric suffix, as in `fra2`. */
+/**
+ * Whether a replica id belongs to a region. After total data loss, a region's new replica gets a numeric suffix, as in
+ * `fra2`.
+ */
 export const isIdOfRegion = (id: string, region: string): boolean =>
   id.startsWith(region) && /^\d*$/.test(id.slice(region.length));
 

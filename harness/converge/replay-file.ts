@@ -22,7 +22,10 @@ const failureShape = {
     regionNames: regionNamesSchema.optional(),
   }),
   seed: z.int(),
-  /** The generator version that produced the schedule from `seed` and `index`. If absent, it equals the file's format version. */
+  /**
+   * The generator version that produced the schedule from `seed` and `index`. If absent, it equals the file's format
+   * version.
+   */
   generator: z.int().positive().optional(),
   index: z.int(),
   oracle: z.string(),
@@ -43,7 +46,10 @@ export type AnyContent = ReplayContent | Format1File;
 
 export const generatorOf = (content: AnyContent): number => content.generator ?? ("schedule" in content ? 1 : 2);
 
-/** A counterexample, either as an object that this process produced, or as JSON text from a stored file or a remote agent. */
+/**
+ * A counterexample, either as an object that this process produced, or as JSON text from a stored file or a remote
+ * agent.
+ */
 export type CounterexampleFile = ReplayContent | string;
 
 export const counterexampleText = (file: CounterexampleFile): string =>
@@ -95,7 +101,10 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
   throw new UsageError(`${where} is damaged:\n${problems.join("\n")}`, { code: "BAD_REPLAY" });
 }
 
-/** Validates a counterexample's message references. Returns the first message number that a step uses before any step has sent it. */
+/**
+ * Validates a counterexample's message references. Returns the first message number that a step uses before any step
+ * has sent it.
+ */
 function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
   const sent = new Set<number>();
   for (const step of steps) {
@@ -109,8 +118,8 @@ function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
 }
 
 /**
- * Returns an error message if a step's list index exceeds the list's greatest possible length. Undos count as inserts, because they
- * can restore an item twice.
+ * Returns an error message if a step's list index exceeds the list's greatest possible length. Undos count as inserts,
+ * because they can restore an item twice.
  */
 function impossibleIndex({ steps }: ReplayFile): string | undefined {
   let items = 0;

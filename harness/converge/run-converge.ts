@@ -1,5 +1,6 @@
-// The entry points of `harness converge`. `runConverge` tests each CRDT of a plan with random schedules, with an exhaustive search, or
-// as a deliberately broken mutant (`--zoo`), and combines the results into a verdict. `runReplay` reruns a stored counterexample.
+// The entry points of `harness converge`. `runConverge` tests each CRDT of a plan with random schedules, with an
+// exhaustive search, or as a deliberately broken mutant (`--zoo`), and combines the results into a verdict. `runReplay`
+// reruns a stored counterexample.
 
 import { resolveDistFile } from "../core/folders.ts";
 import { type Warning, warning, warningAbout } from "../verdict/warnings.ts";
@@ -185,8 +186,9 @@ function warningsOf(ref: CrdtRef, report: CampaignReport): Warning[] {
 }
 
 /**
- * Runs `--zoo`: searches each deliberately broken CRDT (mutant), with all slow checks enabled, until an expected check fails or the
- * limit is reached. Each mutant uses one thread, so that the reported number of schedules to detection is exact.
+ * Runs `--zoo`: searches each deliberately broken CRDT (mutant), with all slow checks enabled, until an expected check
+ * fails or the limit is reached. Each mutant uses one thread, so that the reported number of schedules to detection is
+ * exact.
  */
 async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const { plan, startThread, onProgress } = context;
@@ -197,8 +199,8 @@ async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const waiting = [...plan.crdts.entries()];
   const startedMs = performance.now();
   const work = async () => {
-    // Reuse one thread for all of this worker's broken CRDTs, because starting a thread takes longer than detecting most of their
-    // bugs.
+    // Reuse one thread for all of this worker's broken CRDTs, because starting a thread takes longer than detecting
+    // most of their bugs.
     const thread = new ReusedThread(startThread);
     try {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
@@ -293,21 +295,25 @@ class ReusedThread {
   }
 }
 
-/** Whether `error` is just the signal's abort reason, thrown because the run was interrupted before it had any results. */
+/**
+ * Whether `error` is just the signal's abort reason, thrown because the run was interrupted before it had any results.
+ */
 function isInterruption(error: unknown, signal: AbortSignal | undefined): boolean {
   return signal?.aborted === true && error === signal.reason;
 }
 
 export interface RunReplayOptions {
-  /** 1 (default) replays in a worker thread. 0 replays in the caller's thread, where a hung step cannot be interrupted. */
+  /**
+   * 1 (default) replays in a worker thread. 0 replays in the caller's thread, where a hung step cannot be interrupted.
+   */
   threads?: 0 | 1 | undefined;
   /** The timeout after which a step counts as hung. Default: 5 s. */
   stepDeadlineMs?: number | undefined;
 }
 
 /**
- * Replays a stored counterexample against the current code of the CRDT `ref`. The result's `oracle` is the name of the failed check,
- * or "" if all checks pass.
+ * Replays a stored counterexample against the current code of the CRDT `ref`. The result's `oracle` is the name of the
+ * failed check, or "" if all checks pass.
  * @throws UsageError if the module exports no adapter, or the adapter lacks something that the steps use
  */
 export async function runReplay(

@@ -50,8 +50,8 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
 }
 
 /**
- * Estimates the number of schedules in an exhaustive search. Returns undefined if a sampled schedule hangs or crashes, which the
- * search itself will report.
+ * Estimates the number of schedules in an exhaustive search. Returns undefined if a sampled schedule hangs or crashes,
+ * which the search itself will report.
  */
 async function tryEstimateSearch(
   thread: PooledThread,
@@ -176,7 +176,10 @@ interface PartitionResults {
   reports: ExhaustiveReport[];
   /** The number of partitions that were searched completely. */
   partsWhole: number;
-  /** One error for each schedule that hung or crashed its thread. The rest of that schedule's partition was not searched. */
+  /**
+   * One error for each schedule that hung or crashed its thread. The rest of that schedule's partition was not
+   * searched.
+   */
   broken: BrokenThread[];
 }
 
@@ -236,8 +239,8 @@ async function searchAll(
   };
   const noteBroken = (thread: BrokenThread) => {
     const key = thread.schedule.join();
-    // Abort the search if the same schedule hangs twice. Only the shortest schedules run more than once, at the start of every
-    // partition of the search space, so all remaining partitions would hang too.
+    // Abort the search if the same schedule hangs twice. Only the shortest schedules run more than once, at the start
+    // of every partition of the search space, so all remaining partitions would hang too.
     if (broken.some(({ schedule }) => schedule.join() === key)) isHopeless = true;
     else broken.push(thread);
     if (broken.length >= MAX_THREAD_CRASHES) isHopeless = true;

@@ -1,8 +1,8 @@
 import type { Awaitable } from "../contracts/crdt-adapter.ts";
 
 /**
- * A generator-based coroutine that yields only when an adapter returns a promise. An `async` function would suspend at every `await`,
- * which costs more than most steps of a synchronous adapter.
+ * A generator-based coroutine that yields only when an adapter returns a promise. An `async` function would suspend at
+ * every `await`, which costs more than most steps of a synchronous adapter.
  */
 export type Task<Value> = Generator<PromiseLike<unknown>, Value, unknown>;
 
@@ -10,12 +10,15 @@ export const isPromise = <Value>(answer: Awaitable<Value>): answer is PromiseLik
   typeof answer === "object" && answer !== null && typeof (answer as PromiseLike<Value>).then === "function";
 
 /**
- * A reusable, already finished iterator that passes a plain value to `yield*` without allocating a generator. Sharing it is safe,
- * because `yield*` reads it synchronously.
+ * A reusable, already finished iterator that passes a plain value to `yield*` without allocating a generator. Sharing
+ * it is safe, because `yield*` reads it synchronously.
  */
 const ended = { done: true, value: undefined as unknown, next: () => ended, [Symbol.iterator]: () => ended };
 
-/** The equivalent of `await` inside a `Task` generator: `yield* wait(value)`. It suspends only if the value is a promise. */
+/**
+ * The equivalent of `await` inside a `Task` generator: `yield* wait(value)`. It suspends only if the value is a
+ * promise.
+ */
 export function wait<Value>(answer: Awaitable<Value>): Task<Value> {
   if (isPromise(answer)) return waitFor(answer);
   ended.value = answer;
@@ -44,8 +47,8 @@ async function continueTask<Value>(task: Task<Value>, first: IteratorYieldResult
 }
 
 /**
- * Like `promise.then((value) => next(value, ...rest))`. It keeps the closure out of hot callers, where it would also slow down the
- * synchronous path.
+ * Like `promise.then((value) => next(value, ...rest))`. It keeps the closure out of hot callers, where it would also
+ * slow down the synchronous path.
  */
 export function resume<Value, Rest extends unknown[], Result>(
   promise: PromiseLike<Value>,

@@ -5,8 +5,8 @@ import { UsageError } from "../core/errors.ts";
 import { elideCommonPrefix } from "../results/common-start.ts";
 
 /**
- * Deep equality. The order of keys is ignored. NaN equals NaN, -0 differs from 0, and a property with the value undefined differs from a
- * missing property. This runs several times per schedule, so it makes no strings.
+ * Deep equality. The order of keys is ignored. NaN equals NaN, -0 differs from 0, and a property with the value
+ * undefined differs from a missing property. This runs several times per schedule, so it makes no strings.
  */
 export function same(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
@@ -85,8 +85,8 @@ function sameBytes(a: ArrayBufferView, b: ArrayBufferView): boolean {
 }
 
 /**
- * Returns binary data as a Uint8Array. An existing Uint8Array is reused, because creating a view takes longer than comparing a few
- * bytes.
+ * Returns binary data as a Uint8Array. An existing Uint8Array is reused, because creating a view takes longer than
+ * comparing a few bytes.
  */
 const bytesOf = (view: ArrayBufferView): Uint8Array =>
   view instanceof Uint8Array ? view : new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
@@ -94,8 +94,8 @@ const bytesOf = (view: ArrayBufferView): Uint8Array =>
 const MAX_LENGTH = 2_000;
 
 /**
- * Formats a value deterministically in JavaScript syntax, with ordered keys, and with NaN, -0 and undefined kept distinct. Truncates
- * after 2,000 characters.
+ * Formats a value deterministically in JavaScript syntax, with ordered keys, and with NaN, -0 and undefined kept
+ * distinct. Truncates after 2,000 characters.
  */
 export function show(value: unknown): string {
   return cut(write(value, []));
@@ -110,7 +110,10 @@ function cut(text: string): string {
   return text.length <= MAX_LENGTH ? text : `${text.slice(0, MAX_LENGTH)}... (${text.length} characters)`;
 }
 
-/** Quotes a string and escapes its combining marks, because composed and decomposed Unicode would otherwise look identical in a report. */
+/**
+ * Quotes a string and escapes its combining marks, because composed and decomposed Unicode would otherwise look
+ * identical in a report.
+ */
 const quote = (text: string): string =>
   JSON.stringify(text).replace(/\p{M}/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
@@ -232,8 +235,8 @@ const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const FIRST_CJK_CODE = 0x4e00;
 
 /**
- * Returns the nth unique value that a schedule writes to a field. List items are single characters, because a CRDT may show a list as
- * a string.
+ * Returns the nth unique value that a schedule writes to a field. List items are single characters, because a CRDT may
+ * show a list as a string.
  */
 export function nthUniqueValue(field: Field, number: number): unknown {
   if (field.type === "tree") return `n${number}`;

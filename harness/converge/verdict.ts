@@ -31,8 +31,8 @@ export function judgeOutcome(
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
   const all = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
-  // With `--index`, the single schedule need not exercise every property, so untested ones do not make the verdict UNKNOWN. Only
-  // convergence must be tested.
+  // With `--index`, the single schedule need not exercise every property, so untested ones do not make the verdict
+  // UNKNOWN. Only convergence must be tested.
   const beyond = all.filter(
     (each) => index !== undefined && each.state === "not tested" && each.missing && each.name !== "convergence",
   );
@@ -173,7 +173,10 @@ function judgeZoo(runs: readonly CrdtRun[], interrupted: boolean): { status: Sta
 
 type Findings = ConvergeResult["findings"];
 
-/** Lists a run's findings: one per failed check, or with `--zoo`, one per deliberately broken CRDT whose bug went undetected. */
+/**
+ * Lists a run's findings: one per failed check, or with `--zoo`, one per deliberately broken CRDT whose bug went
+ * undetected.
+ */
 export function findingsOf({ mode, crdts }: Pick<ConvergeRun, "mode" | "crdts">): Findings {
   return mode === "zoo" ? crdts.flatMap(survivorOf) : crdts.flatMap(listOracleFindings);
 }

@@ -4,7 +4,10 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "./errors.
 
 /** Carries messages to another process or thread and back, in order. */
 export interface RpcPort {
-  /** Sends a message to the other process or thread. Throws if it cannot be serialized. A message to a closed port is dropped. */
+  /**
+   * Sends a message to the other process or thread. Throws if it cannot be serialized. A message to a closed port is
+   * dropped.
+   */
   send(message: unknown): void;
   onMessage(listener: (message: unknown) => void): void;
   /** Calls the listener with the reason when the other side cannot be reached any more. */
@@ -54,7 +57,10 @@ export class RpcChannel<Theirs extends RpcMethods<Theirs>, Ours extends RpcMetho
     port.onClose((reason) => this.close(reason));
   }
 
-  /** Calls a function in the other process or thread. Rejects with the error that it threw, which keeps its message, stack and code. */
+  /**
+   * Calls a function in the other process or thread. Rejects with the error that it threw, which keeps its message,
+   * stack and code.
+   */
   call<Name extends keyof Theirs & string>(
     name: Name,
     ...args: Parameters<Theirs[Name]>

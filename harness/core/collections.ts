@@ -19,12 +19,12 @@ export function maxBy<Value>(values: readonly Value[], measure: (value: Value) =
 }
 
 /**
- * Memoizes `compute` per object, for the object's lifetime. This lets several checks share the data derived from one round's
- * history.
+ * Memoizes `compute` per object, for the object's lifetime. This lets several checks share the data derived from one
+ * round's history.
  */
 export function memoizePerObject<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
-  // Cache the result in a private field of the key. In a WeakMap, a result that references its key would keep the key and all its
-  // data alive until the next full garbage collection.
+  // Cache the result in a private field of the key. In a WeakMap, a result that references its key would keep the key
+  // and all its data alive until the next full garbage collection.
   class WithAnswer extends SameObject {
     readonly #answer: Value;
 

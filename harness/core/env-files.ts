@@ -10,8 +10,8 @@ export interface EnvFile {
   path: string;
   variables: Record<string, string>;
   /**
-   * True if a command names this `.env` file or common loaders read it. False for another package's or stage's file, such as
-   * `.env.production`.
+   * True if a command names this `.env` file or common loaders read it. False for another package's or stage's file,
+   * such as `.env.production`.
    */
   isLoaded: boolean;
 }
@@ -68,8 +68,8 @@ export function registerEnvFileSecrets(cwd: string, commands: readonly string[] 
     ...files.filter(({ isLoaded }) => isLoaded).map(({ variables }) => variables),
   );
   for (const { variables } of files) {
-    // Register both raw and expanded values, because only some loaders expand `$NAME`. A reference may resolve in the same file or
-    // another.
+    // Register both raw and expanded values, because only some loaders expand `$NAME`. A reference may resolve in the
+    // same file or another.
     registerEnvSecrets(variables);
     for (const scope of [
       { ...ofLoadedFiles, ...variables, ...process.env },
@@ -86,8 +86,8 @@ export function registerEnvFileSecrets(cwd: string, commands: readonly string[] 
 }
 
 /**
- * Matches a variable reference in a `.env` value. The capture groups are the name in `${NAME}` or `${NAME:-default}`, the default,
- * and the name in `$NAME`.
+ * Matches a variable reference in a `.env` value. The capture groups are the name in `${NAME}` or `${NAME:-default}`,
+ * the default, and the name in `$NAME`.
  */
 const REFERENCE = /\\\$|\$\{(\w+)(?::?-([^{}]*))?\}|\$([a-z_]\w*)/gi;
 
@@ -119,7 +119,10 @@ export function includeNpmScripts(commands: readonly string[], cwd: string): str
 
 export const splitWords = (line: string): string[] => line.split(/[\s=;&|<>()'"`]+/).filter(Boolean);
 
-/** The project's ancestor folders: up to the repository root or, outside a repository, those that contain a package.json. */
+/**
+ * The project's ancestor folders: up to the repository root or, outside a repository, those that contain a
+ * package.json.
+ */
 export function listFoldersAbove(cwd: string): string[] {
   const folders = [cwd];
   while (!existsSync(join(folders.at(-1)!, ".git"))) {

@@ -1,8 +1,8 @@
 import { redactSecrets } from "./secrets.ts";
 
 /**
- * An error that ends the command with a known exit code. The message says what happened, with which value, and what to do next. It is printed
- * without a stack.
+ * An error that ends the command with a known exit code. The message says what happened, with which value, and what to
+ * do next. It is printed without a stack.
  */
 export class HarnessError extends Error {
   readonly code: string;
@@ -16,7 +16,9 @@ export class HarnessError extends Error {
   }
 }
 
-/** An option or the configuration is wrong, and nothing was started. Or the user's code cannot be tested. Exit code 64. */
+/**
+ * An option or the configuration is wrong, and nothing was started. Or the user's code cannot be tested. Exit code 64.
+ */
 export class UsageError extends HarnessError {
   constructor(message: string, { code = "USAGE", cause }: { code?: string; cause?: unknown } = {}) {
     super(message, { code, exitCode: 64, cause });

@@ -26,8 +26,8 @@ function nameIn(manifest: string): unknown {
 }
 
 /**
- * The folder for downloads that later runs use again: $HOLDFAST_CACHE, or $XDG_CACHE_HOME/holdfast, or ~/.cache/holdfast. If nothing can be
- * written there, it is a new temporary folder to which only this user can write.
+ * The folder for downloads that later runs use again: $HOLDFAST_CACHE, or $XDG_CACHE_HOME/holdfast, or
+ * ~/.cache/holdfast. If nothing can be written there, it is a new temporary folder to which only this user can write.
  */
 export function cacheFolder(env: NodeJS.ProcessEnv = process.env, temporary: string = tmpdir()): string {
   const lasting = persistentCacheFolder(env);

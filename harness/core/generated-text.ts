@@ -1,9 +1,13 @@
 // Recognizes text that a machine generated at random, such as an API key. It needs no list of providers or names.
-// It suits settings and source code. A run's data is full of ids and lock tokens that look the same, and reports need those.
+// It suits settings and source code. A run's data is full of ids and lock tokens that look the same, and reports need
+// those.
 
 const UUID = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/i;
 const MIN_RANDOM_LENGTH = 16;
-/** The words of an identifier average more letters than this. Random letters and digits change their case or kind more often. */
+/**
+ * The words of an identifier average more letters than this. Random letters and digits change their case or kind more
+ * often.
+ */
 const MIN_MEAN_WORD_LENGTH = 3.5;
 
 export function hasNoWords(text: string): boolean {

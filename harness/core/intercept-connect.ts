@@ -29,8 +29,9 @@ export const findOriginalConnect = (prototype: Socket): Socket["connect"] =>
   Reflect.get(prototype, ORIGINAL) ?? prototype.connect;
 
 /**
- * Passes each new connection of this process to the interceptor, until the returned function is called. All interceptors share one patch of
- * `Socket.connect`. The latest runs first, so the guard, which loads first, checks the final address.
+ * Passes each new connection of this process to the interceptor, until the returned function is called. All
+ * interceptors share one patch of `Socket.connect`. The latest runs first, so the guard, which loads first, checks the
+ * final address.
  */
 export function interceptConnect(prototype: Socket, interceptor: ConnectInterceptor): () => void {
   const interceptors: ConnectInterceptor[] = Reflect.get(prototype, INTERCEPTORS) ?? [];

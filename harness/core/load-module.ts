@@ -18,8 +18,9 @@ export function explainModuleLoadError(error: unknown, path: string): string {
 }
 
 /**
- * Loads a workload by its path. jiti loads TypeScript and CommonJS of users. Returns the exports of the module together with the members of its
- * default export. A built-in module can have several workloads: `/dist/workloads/locks/set-nx.js#set-nx-fenced` is one of them.
+ * Loads a workload by its path. jiti loads TypeScript and CommonJS of users. Returns the exports of the module together
+ * with the members of its default export. A built-in module can have several workloads:
+ * `/dist/workloads/locks/set-nx.js#set-nx-fenced` is one of them.
  * @param load gives the exports of a file
  * @throws Error that names the file and what went wrong in it
  */
@@ -74,8 +75,8 @@ export function refuseStandardDecorators(path: string): void {
 }
 
 /**
- * Loads a file with jiti. jiti is loaded only if a file needs it, because this takes longer than everything else that a worker loads. The file can
- * import holdfast, even if this package is installed globally or run by npx.
+ * Loads a file with jiti. jiti is loaded only if a file needs it, because this takes longer than everything else that a
+ * worker loads. The file can import holdfast, even if this package is installed globally or run by npx.
  */
 export async function importTypeScript(path: string): Promise<unknown> {
   refuseStandardDecorators(path);
@@ -91,8 +92,8 @@ export async function importTypeScript(path: string): Promise<unknown> {
 }
 
 /**
- * The cache folder for compiled TypeScript, which saves each process 140 ms. jiti's default is under the temporary folder, where it
- * is never removed and could have been created by another user.
+ * The cache folder for compiled TypeScript, which saves each process 140 ms. jiti's default is under the temporary
+ * folder, where it is never removed and could have been created by another user.
  */
 export function compileCacheFolder(): string | false {
   const cache = persistentCacheFolder();
@@ -103,7 +104,8 @@ export function compileCacheFolder(): string | false {
 function exportsOf(loaded: unknown): Record<string, unknown> {
   if (typeof loaded === "function") return { ...loaded, default: loaded };
   if (typeof loaded !== "object" || loaded === null) return { default: loaded };
-  // Expose an exported instance (`module.exports = new Locker()`) as `default`, because spreading it would drop its methods.
+  // Expose an exported instance (`module.exports = new Locker()`) as `default`, because spreading it would drop its
+  // methods.
   const isInstance = ![null, Object.prototype].includes(Object.getPrototypeOf(loaded)) && !("default" in loaded);
   return isInstance ? { ...loaded, default: loaded } : (loaded as Record<string, unknown>);
 }
@@ -130,8 +132,8 @@ export function requireExportedFunction<Fn>(
 }
 
 /**
- * Locates an error: `line 2` in the module itself, or `FILE:2` in another of the user's files. Omits the column, which compilation
- * changes. For a syntax error in an ES module, runs `node --check` to get the line.
+ * Locates an error: `line 2` in the module itself, or `FILE:2` in another of the user's files. Omits the column, which
+ * compilation changes. For a syntax error in an ES module, runs `node --check` to get the line.
  */
 export function findErrorLocation(error: unknown, path: string): string | undefined {
   if (!(error instanceof Error)) return undefined;

@@ -24,7 +24,10 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
 
 export interface NodeChild {
   child: ChildProcess;
-  /** The parent's end of the IPC connection, for use in a `RpcChannel`. The child gets its end from `parentProcessRpcPort`. */
+  /**
+   * The parent's end of the IPC connection, for use in a `RpcChannel`. The child gets its end from
+   * `parentProcessRpcPort`.
+   */
   port: RpcPort;
 }
 

@@ -1,4 +1,5 @@
-// Reads processes' open files from /proc. Read errors are expected, because a process may exit at any time or belong to another user.
+// Reads processes' open files from /proc. Read errors are expected, because a process may exit at any time or belong to
+// another user.
 
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { tryOr } from "./try-or.ts";

@@ -6,7 +6,8 @@ import { tryOr } from "./try-or.ts";
 const START_BYTES = 1_024;
 
 /**
- * Refuses an output path at which the user has a file of their own. An empty file, a pipe or a device has nothing to lose.
+ * Refuses an output path at which the user has a file of their own. An empty file, a pipe or a device has nothing to
+ * lose.
  * @param signature text near the start of every such file that Holdfast writes
  * @param option the option that names the path
  * @throws UsageError

@@ -9,5 +9,8 @@ export function requirePosixSignals(): void {
   );
 }
 
-/** The environment for a Node process that opens no TLS connection. It starts sooner, because Node reads no extra certificates. */
+/**
+ * The environment for a Node process that opens no TLS connection. It starts sooner, because Node reads no extra
+ * certificates.
+ */
 export const envWithoutTls = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: "" });

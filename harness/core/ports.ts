@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 
 /**
- * Ports are chosen below the ephemeral range (from 32768 on Linux, 49152 elsewhere). An ephemeral port could be taken while its
- * server restarts, and a client that keeps reconnecting to it can end up connected to itself.
+ * Ports are chosen below the ephemeral range (from 32768 on Linux, 49152 elsewhere). An ephemeral port could be taken
+ * while its server restarts, and a client that keeps reconnecting to it can end up connected to itself.
  */
 const LOWEST = 20_000;
 const HIGHEST = 31_999;
@@ -52,7 +52,10 @@ export async function freePort(host = LOOPBACK): Promise<number> {
   return port;
 }
 
-/** Reserves a TCP port by binding the UDP port of the same number. True if another run holds it; false if a sandbox forbids UDP. */
+/**
+ * Reserves a TCP port by binding the UDP port of the same number. True if another run holds it; false if a sandbox
+ * forbids UDP.
+ */
 const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
   new Promise((resolve) => {
     socket.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "EADDRINUSE"));

@@ -23,7 +23,10 @@ export function hasRunnableThread(pid: number): boolean {
 /** Whether to read /proc. HOLDFAST_WITHOUT_PROC forces the `ps` fallback on Linux, so that tests can cover it. */
 export const hasProcFileSystem = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
 
-/** Whether any of these processes or their descendants is runnable or in disk wait, according to one asynchronous `ps` call. */
+/**
+ * Whether any of these processes or their descendants is runnable or in disk wait, according to one asynchronous `ps`
+ * call.
+ */
 export async function isProcessTreeRunnable(roots: readonly number[]): Promise<boolean> {
   const table = [...(await runPs("-A", "-o", "pid=,ppid=,state=")).matchAll(/^ *(\d+) +(\d+) +(\S)/gm)];
   const tree = new Set(roots);
@@ -88,7 +91,10 @@ async function runPs(...args: string[]): Promise<string> {
 const askPs = async (field: "state" | "time", pid: number): Promise<string | undefined> =>
   (await runPs("-o", `${field}=`, "-p", String(pid))).trim() || undefined;
 
-/** How long the threads of this process have run, and have waited for a processor. Only Linux reports it. Elsewhere both are 0. */
+/**
+ * How long the threads of this process have run, and have waited for a processor. Only Linux reports it. Elsewhere both
+ * are 0.
+ */
 export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   const times = { ranMs: 0, waitedMs: 0 };
   if (process.platform !== "linux") return times;
@@ -100,7 +106,9 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   return times;
 }
 
-/** A monotonic clock that excludes this thread's time waiting for a CPU, so that machine load does not trigger timeouts. */
+/**
+ * A monotonic clock that excludes this thread's time waiting for a CPU, so that machine load does not trigger timeouts.
+ */
 export const nowWithoutCpuWaitMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
 
 /** How long the main thread of a process has waited for a processor, ms. */

@@ -13,8 +13,8 @@ export interface RandomStream {
 }
 
 /**
- * Creates an independent random stream for each purpose and round, so that changing a plan's faults does not change its job arrival
- * times.
+ * Creates an independent random stream for each purpose and round, so that changing a plan's faults does not change its
+ * job arrival times.
  */
 export function randomStream(seed: number, ...purpose: readonly (string | number)[]): RandomStream {
   const generator = xoroshiro128plus(mix(seed, purpose.join("/")));
@@ -28,7 +28,9 @@ export function randomStream(seed: number, ...purpose: readonly (string | number
   };
 }
 
-/** The hash FNV-1a of the text, then the finalizer of MurmurHash3. So neighbouring seeds give very different numbers. */
+/**
+ * The hash FNV-1a of the text, then the finalizer of MurmurHash3. So neighbouring seeds give very different numbers.
+ */
 function mix(seed: number, text: string): number {
   let hash = 0x811c9dc5 ^ seed;
   for (let index = 0; index < text.length; index += 1) {

@@ -3,7 +3,9 @@ import type { LockNode } from "../contracts/lock-adapter.ts";
 import { UsageError } from "./errors.ts";
 import { registerSecret } from "./secrets.ts";
 
-/** The address and the login of a Redis server. With `path`, it is a unix socket, and `host` and `port` are not used. */
+/**
+ * The address and the login of a Redis server. With `path`, it is a unix socket, and `host` and `port` are not used.
+ */
 export type RedisNodeAddress = Omit<LockNode, "localAddress"> & { path?: string };
 
 const SCHEMES = "redis://host:port/db, rediss://host:port/db (TLS) or unix:///path/to/socket?db=0";
@@ -111,7 +113,10 @@ const PARAMETERS = new Map([
   ["ssl_cert_reqs", /^(cert_)?(none|optional|required)$/],
 ]);
 
-/** URL parameters that only tune an application's client, and are ignored. Holdfast's own clients try both IPv4 and IPv6. */
+/**
+ * URL parameters that only tune an application's client, and are ignored. Holdfast's own clients try both IPv4 and
+ * IPv6.
+ */
 const OF_OTHER_CLIENTS =
   /^(family|protocol|client_name|decode_responses|encoding|health_check_interval|max_connections|(\w+_)?timeout|socket_keepalive)$/;
 

@@ -32,7 +32,10 @@ export function isSecretName(name: string): boolean {
 
 /** Matches a value that is not a literal secret: `***`, a variable reference, or a placeholder such as `{id}`. */
 const STANDS_FOR_SOMETHING = /^\*\*\*|^\$\{?[A-Z_]\w*\b[^\w]*$|\{(secret:\w+|[a-z]+)\}/;
-/** Matches the start of a regular expression, as in `--effect 'password=(\S+)'`, even if the value was cut at the backslash. */
+/**
+ * Matches the start of a regular expression, as in `--effect 'password=(\S+)'`, even if the value was cut at the
+ * backslash.
+ */
 const STARTS_A_PATTERN = /^\(?(\?[:<]|\.[*+]|\\[sSdDwW]|\[.{1,60}\][*+{])|^\((\[\^?|[a-z]+\|[a-z|]+\)?)?$|^\[\^?$/;
 const IS_SETTING = /^(true|false|yes|no|on|off|enabled|disabled|none|null|undefined|\d{1,3})$/i;
 /** Matches an obvious dummy, such as `test` or `fake-api-key`. A workflow can contain it. */
@@ -40,8 +43,8 @@ export const DUMMY_PATTERN =
   /^((sk|pk|re|whsec)_)?(test|dummy|fake|placeholder|x{3,})([-_]?(api|key|token|secret|password|dummy))*$/i;
 
 /**
- * Whether a named value is a secret. A bare `key` or `token` is usually a Redis key or lock token, so it counts only if the value is
- * long.
+ * Whether a named value is a secret. A bare `key` or `token` is usually a Redis key or lock token, so it counts only if
+ * the value is long.
  */
 export function isSecretValue(name: string, value: string, { isInUrl = false } = {}): boolean {
   return !STANDS_FOR_SOMETHING.test(value) && isNamedSecret(name, value, { isInUrl });
@@ -56,7 +59,10 @@ export function isNamedSecret(name: string, value: string, { isInUrl = false } =
   return !isAmbiguous || /^[\w.+/=-]{16,}$/.test(value);
 }
 
-/** Matches the variables whose generated values are public, and that results need: a commit, a machine, or Holdfast's own run. */
+/**
+ * Matches the variables whose generated values are public, and that results need: a commit, a machine, or Holdfast's
+ * own run.
+ */
 const PUBLIC_VARIABLE = /(^|_)(SHA1?|COMMIT|REVISION|HOSTNAME)(_(ID|HASH))?$|^HOLDFAST_/;
 
 /** The parts of a variable's value that are secret under any name, because they are long or look random. */
@@ -79,7 +85,9 @@ export function findWebhookTokens(name: string, value: string): string[] {
 export const mayNameRedisKey = (name: string): boolean =>
   /key$/i.test(name) && !/api|access|auth|private|secret|sign|crypt/i.test(name);
 
-/** Whether a value is a Redis key name, as in `LEADER_KEY=leader:main`. Redacting these would make reports unreadable. */
+/**
+ * Whether a value is a Redis key name, as in `LEADER_KEY=leader:main`. Redacting these would make reports unreadable.
+ */
 const isKeyOfRedis = (name: string, value: string): boolean =>
   mayNameRedisKey(name) && /^[a-z][a-z_-]*(:([a-z_-]+|v?\d{1,4}))+$/.test(value);
 
@@ -122,7 +130,9 @@ const ANYWHERE: readonly Shape[] = [
   },
 ];
 
-/** Broader secret patterns, applied only to the user's options. Elsewhere they would match Redis keys and lock tokens. */
+/**
+ * Broader secret patterns, applied only to the user's options. Elsewhere they would match Redis keys and lock tokens.
+ */
 const IN_OPTIONS: readonly Shape[] = [
   {
     pattern:

@@ -1,4 +1,5 @@
-// Secrets are registered on input and redacted on output: as `***` in reports, and as `{secret:NAME}` in replayable files.
+// Secrets are registered on input and redacted on output: as `***` in reports, and as `{secret:NAME}` in replayable
+// files.
 
 import { listRandomPieces, PIECE_LENGTH } from "./generated-text.ts";
 import {
@@ -35,8 +36,8 @@ const randomPieces = new Set<string>();
 const inherited = process.env;
 
 /**
- * Returns the secrets to redact. They include those in Holdfast's own environment, because a user's program inherits it and may
- * print it.
+ * Returns the secrets to redact. They include those in Holdfast's own environment, because a user's program inherits it
+ * and may print it.
  */
 function knownSecrets(): Map<string, Secret> {
   if (secrets) return secrets;
@@ -55,12 +56,15 @@ export function importRegisteredSecrets(shared: KnownSecrets): void {
 }
 
 /**
- * The minimum length at which one line of a multi-line secret, such as a private key, is redacted by itself. Output is read line by
- * line.
+ * The minimum length at which one line of a multi-line secret, such as a private key, is redacted by itself. Output is
+ * read line by line.
  */
 const SHORTEST_LINE = 16;
 
-/** Registers the secrets among variables: long or random-looking values, values with a secret's name, and passwords in URLs. */
+/**
+ * Registers the secrets among variables: long or random-looking values, values with a secret's name, and passwords in
+ * URLs.
+ */
 export function registerEnvSecrets(variables: Readonly<Record<string, string | undefined>>): void {
   for (const [name, value = ""] of Object.entries(variables)) {
     if (isNamedSecret(name, value) || listSecretParts(name, value).length > 0) {
@@ -117,7 +121,10 @@ export function registerSecret(value: string | undefined, name = "password", lab
   for (const [, cookie = "", part] of cookies) registerSecret(part, `${cookie} cookie`, cookie);
 }
 
-/** Chooses a variable name for a secret. Skips names that are set to another value, which could give a replay a production secret. */
+/**
+ * Chooses a variable name for a secret. Skips names that are set to another value, which could give a replay a
+ * production secret.
+ */
 function freeVariable(name: string, value: string): string {
   const wanted = name
     .replace(/(?<=[a-z])(?=[A-Z])|\W+/g, "_")
@@ -158,10 +165,16 @@ function flagBefore(words: readonly unknown[], index: number): string | undefine
   return /^--([\w-]+)$/.exec(before)?.[1];
 }
 
-/** Matches weak passwords, such as `redis` or `1`. Redacting every occurrence would garble the output and reveal the password. */
+/**
+ * Matches weak passwords, such as `redis` or `1`. Redacting every occurrence would garble the output and reveal the
+ * password.
+ */
 const ORDINARY = /^(?:[A-Za-z][a-z]{0,9}|\d{1,5}|.{1,3})$/su;
 
-/** Builds a pattern that matches `word` only as a credential: in a URL's login, or after a label such as "password" or "AUTH". */
+/**
+ * Builds a pattern that matches `word` only as a credential: in a URL's login, or after a label such as "password" or
+ * "AUTH".
+ */
 function asCredential(word: string, labels: ReadonlySet<string>): string {
   const label = ["[Pp]ass(?:word)?|PASS(?:WORD)?|[Tt]oken|TOKEN|[Ss]ecret|SECRET", ...[...labels].map(escaped)].join(
     "|",
@@ -229,8 +242,8 @@ export function redactAndTruncate(whole: string, most: number): string {
 }
 
 /**
- * Replaces the ids and registered secrets in a URL's path with wildcards. A secret that spans several segments, such as `123:abc`,
- * is masked first, because it could not be recognized once its other segments are wildcards.
+ * Replaces the ids and registered secrets in a URL's path with wildcards. A secret that spans several segments, such as
+ * `123:abc`, is masked first, because it could not be recognized once its other segments are wildcards.
  */
 export function normalizeUrlPath(path: string): string {
   let masked = path;
@@ -246,7 +259,10 @@ export const redactSecretsIn = <Value>(value: Value): Value => mapJsonStrings(va
 export const redactObservedSecretsIn = <Value>(value: Value): Value =>
   mapJsonStrings(value, (text) => redactObservedSecrets(text, BLANK));
 
-/** Redacts only registered secrets, for data that checks will read. Pattern-based redaction could make two distinct names equal. */
+/**
+ * Redacts only registered secrets, for data that checks will read. Pattern-based redaction could make two distinct
+ * names equal.
+ */
 export const redactRegisteredSecretsIn = <Value>(value: Value): Value =>
   mapJsonStrings(value, (text, label) => replaceKnown(text, blank, label));
 
@@ -256,7 +272,10 @@ export const hasKnownSecret = (text: string): boolean => replaceKnown(text, blan
 export const withSecretPlaceholders = <Value>(value: Value): Value =>
   mapJsonStrings(value, (text, label) => replaceKnown(text, mark, label));
 
-/** Replaces secrets in a file's text with `{secret:NAME}`. Skips all-digit secrets, which could match part of any number. */
+/**
+ * Replaces secrets in a file's text with `{secret:NAME}`. Skips all-digit secrets, which could match part of any
+ * number.
+ */
 export function withSecretPlaceholdersInText(text: string): string {
   let marked = text;
   for (const [value, secret] of knownSecrets()) if (/\D/.test(value)) marked = replaceSecret(marked, secret, mark);

@@ -1,11 +1,12 @@
-// Redacts credentials observed in a program's HTTP traffic and data. Every schedule may create new ones, so they are indexed by prefix
-// instead of having a regular expression each. They need no environment variables, because a replay recreates them.
+// Redacts credentials observed in a program's HTTP traffic and data. Every schedule may create new ones, so they are
+// indexed by prefix instead of having a regular expression each. They need no environment variables, because a replay
+// recreates them.
 import { findPersonalData, maskPersonalData } from "./personal-data.ts";
 import { decodePercents, isSecretValue, mayNameRedisKey } from "./secret-shapes.ts";
 
 /**
- * Secrets seen in HTTP traffic are indexed by a prefix of this length. Shorter values are not redacted, because they could match
- * unrelated text.
+ * Secrets seen in HTTP traffic are indexed by a prefix of this length. Shorter values are not redacted, because they
+ * could match unrelated text.
  */
 const START_LENGTH = 8;
 const WORD = /^[A-Za-z][a-z]{0,14}$/;
@@ -29,7 +30,10 @@ export function registerObservedSecrets(values: Iterable<string> = []): void {
 
 export const listObservedSecrets = (): string[] => [...byStart.values()].flatMap((values) => [...values]);
 
-/** Clears the observed credentials before each simulated schedule, so that its output does not depend on earlier schedules. */
+/**
+ * Clears the observed credentials before each simulated schedule, so that its output does not depend on earlier
+ * schedules.
+ */
 export const clearObservedSecrets = (): void => byStart.clear();
 
 /** Registers the cookies and credentials in these HTTP headers for redaction. */
@@ -87,8 +91,8 @@ const keepSpellings = (value: string): void =>
   ]);
 
 /**
- * Redacts observed credentials, including a prefix that ends at an ellipsis, a quote or `$`. The text may have been truncated before
- * the secret was observed, and quoted source code may build a secret from pieces.
+ * Redacts observed credentials, including a prefix that ends at an ellipsis, a quote or `$`. The text may have been
+ * truncated before the secret was observed, and quoted source code may build a secret from pieces.
  */
 export function redactObservedSecrets(text: string, blank: string): string {
   if (byStart.size === 0) return text;

@@ -1,5 +1,5 @@
-// Redacts credentials that are written into source code. A literal is a credential if its name says so, or if it looks randomly
-// generated.
+// Redacts credentials that are written into source code. A literal is a credential if its name says so, or if it looks
+// randomly generated.
 import { hasNoWords, looksGenerated } from "./generated-text.ts";
 import { isSecretName, mayNameRedisKey } from "./secret-shapes.ts";
 import { redactSecrets } from "./secrets.ts";
@@ -12,7 +12,9 @@ const NAMED_LITERALS = [
   /\.(?:set|append|header|setHeader)\(\s*["'](?<name>[\w-]+)["']\s*,\s*/,
 ].map(({ source }) => new RegExp(source + LITERAL, "g"));
 
-/** Matches a key that is built from a job's data, or has a namespace: `order-${id}`, `"order-" + id` or `done:orders`. */
+/**
+ * Matches a key that is built from a job's data, or has a namespace: `order-${id}`, `"order-" + id` or `done:orders`.
+ */
 const BUILT_KEY = /\$\{|#\{|\{\w+\}|^[a-z][a-z_-]*(:|-$)/;
 
 /** Whether a template only joins variables, as a lock's token `${host}:${count}` or `Bearer ${token}` does. */

@@ -71,7 +71,9 @@ export function storageErrorOf(error: unknown, path: string, elsewhere?: string)
   return code !== undefined && code in REFUSALS ? notWritten(path, error, elsewhere) : error;
 }
 
-/** Finds a system resource error, such as a full disk, in an error's cause chain, and returns it as a `StorageError`. */
+/**
+ * Finds a system resource error, such as a full disk, in an error's cause chain, and returns it as a `StorageError`.
+ */
 export function findSystemResourceError(error: unknown): StorageError | undefined {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (cause instanceof StorageError) return cause;
@@ -100,8 +102,8 @@ export function appendTextToFile(path: string, text: string): void {
 }
 
 /**
- * Makes a folder and the missing folders above it, one by one. Node's `mkdir` with `recursive` would try for ever if a folder cannot be made, such
- * as below /proc.
+ * Makes a folder and the missing folders above it, one by one. Node's `mkdir` with `recursive` would try for ever if a
+ * folder cannot be made, such as below /proc.
  */
 export function makeFolders(path: string): void {
   const missing: string[] = [];

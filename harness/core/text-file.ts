@@ -10,7 +10,8 @@ import { tryOr } from "./try-or.ts";
 const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1e6).toLocaleString("en-US")} MB`;
 
 /**
- * Refuses a file that no string can hold, or that exceeds `maxBytes`, before anything tries to load it into memory. The caller reports a missing file.
+ * Refuses a file that no string can hold, or that exceeds `maxBytes`, before anything tries to load it into memory. The
+ * caller reports a missing file.
  * @throws UsageError that states the limit
  */
 export function refuseLargeFile(path: string, maxBytes = constants.MAX_STRING_LENGTH): void {
@@ -37,7 +38,10 @@ export function readFileStart(path: string, length: number): Buffer {
 export const isUtf16File = (path: string): boolean =>
   tryOr(() => getBOMEncoding(readFileStart(path, 2)) !== null, false);
 
-/** A file's text as Node reads it, with its line endings unchanged, and U+FFFD for invalid bytes. Unlike Node, it also decodes UTF-16. */
+/**
+ * A file's text as Node reads it, with its line endings unchanged, and U+FFFD for invalid bytes. Unlike Node, it also
+ * decodes UTF-16.
+ */
 export const readModuleSource = (path: string): string => legacyHookDecode(readFileSync(path));
 
 /**

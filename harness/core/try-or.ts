@@ -1,4 +1,7 @@
-/** Returns the result of `read`, or `fallback` if it throws. Use it only where a failure is expected and its cause does not matter. */
+/**
+ * Returns the result of `read`, or `fallback` if it throws. Use it only where a failure is expected and its cause does
+ * not matter.
+ */
 export function tryOr<Value, Fallback = Value>(read: () => Value, fallback: Fallback): Value | Fallback {
   try {
     return read();

@@ -24,8 +24,8 @@ export async function awaitWithIdleTimeout<Value>(
 }
 
 /**
- * Awaits a result that depends on input, or returns TIMED_OUT. The time passes in short sleeps, between which input is read. After a stall of
- * this process, a single timer would fire first, although the input has long arrived.
+ * Awaits a result that depends on input, or returns TIMED_OUT. The time passes in short sleeps, between which input is
+ * read. After a stall of this process, a single timer would fire first, although the input has long arrived.
  */
 export const awaitInput = <Value>(limitMs: number, result: Promise<Value>): Promise<Value | typeof TIMED_OUT> =>
   awaitWithIdleTimeout(limitMs, result, () => sleep(POLL_INTERVAL_MS, POLL_INTERVAL_MS));
@@ -33,7 +33,10 @@ export const awaitInput = <Value>(limitMs: number, result: Promise<Value>): Prom
 /** The longest delay that Node's timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** Rounds a timer delay up and clamps it to 0, because Node truncates fractional delays and may warn about negative ones. */
+/**
+ * Rounds a timer delay up and clamps it to 0, because Node truncates fractional delays and may warn about negative
+ * ones.
+ */
 export const toDelayMs = (leftMs: number): number => Math.max(0, Math.ceil(leftMs));
 
 /** Awaits `result` for at most `limitMs`. On timeout, calls `late`, which throws or returns a fallback. */
@@ -89,7 +92,10 @@ export async function unlessAborted<Value>(
   }
 }
 
-/** Creates a promise that can only reject, for racing work against an asynchronous failure. It never causes an unhandled rejection. */
+/**
+ * Creates a promise that can only reject, for racing work against an asynchronous failure. It never causes an unhandled
+ * rejection.
+ */
 export function createFailureChannel(): { broken: Promise<never>; breakWith(error: unknown): void } {
   const { promise: broken, reject: breakWith } = Promise.withResolvers<never>();
   broken.catch(() => {});

@@ -1,10 +1,13 @@
-// `ByteConnection` abstracts a byte stream, so that stubs and tunnels work on both simulated connections and real sockets.
+// `ByteConnection` abstracts a byte stream, so that stubs and tunnels work on both simulated connections and real
+// sockets.
 import type { Socket } from "node:net";
 
 /** One end of a connection. The other end calls these functions. */
 export interface ByteConnection {
   receive(bytes: Buffer): void;
-  /** Backpressure hook: calls back once all received bytes have been consumed. Absent if bytes are consumed immediately. */
+  /**
+   * Backpressure hook: calls back once all received bytes have been consumed. Absent if bytes are consumed immediately.
+   */
   whenRead?: ((callback: () => void) => void) | undefined;
   /** The other end sends nothing more: a FIN has arrived. */
   finished(): void;

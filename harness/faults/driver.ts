@@ -11,19 +11,26 @@ import { TakeoverDetector } from "./takeovers.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
 /**
- * Executes a list of planned faults, for a round of load, `sim.inject` or `testRedis`. Each fault waits for its trigger (a time, a
- * worker event or a Redis command), is injected, and is healed after its duration. The actual times go to the journal. Call
- * `injectInitial` before the load, `start` when the load begins, and `healAll` at the end, even after an error.
+ * Executes a list of planned faults, for a round of load, `sim.inject` or `testRedis`. Each fault waits for its trigger
+ * (a time, a worker event or a Redis command), is injected, and is healed after its duration. The actual times go to
+ * the journal. Call `injectInitial` before the load, `start` when the load begins, and `healAll` at the end, even after
+ * an error.
  */
 export interface FaultDriver {
-  /** Injects the faults that must be active before the first job arrives, and sets up the proxy's watches for command-triggered faults. */
+  /**
+   * Injects the faults that must be active before the first job arrives, and sets up the proxy's watches for
+   * command-triggered faults.
+   */
   injectInitial(): Promise<void>;
   /**
    * Starts the timers of the faults that `injectInitial` did not inject.
    * @param loadStartNs when the load began, relative to the start of the run. Defaults to now
    */
   start(loadStartNs?: number): void;
-  /** Lists the events that a worker must report because they trigger faults. A killed worker's replacement triggers no faults. */
+  /**
+   * Lists the events that a worker must report because they trigger faults. A killed worker's replacement triggers no
+   * faults.
+   */
   triggersFor(worker: number, isReplacement?: boolean): ArmedTrigger[];
   /** Handles a worker's report of a trigger event. Returns false if no fault is waiting for that event any more. */
   triggered(line: TriggerLine): boolean;
@@ -34,8 +41,8 @@ export interface FaultDriver {
   /** Returns the names of the currently active faults. */
   active(): string[];
   /**
-   * Returns promises for a fault's injection and healing. Each is undefined until that step starts, and resolves even if the step
-   * fails.
+   * Returns promises for a fault's injection and healing. Each is undefined until that step starts, and resolves even
+   * if the step fails.
    */
   progress(fault: PlannedFault): { injection: Promise<void> | undefined; healing: Promise<void> | undefined };
 }
@@ -52,11 +59,14 @@ interface FaultDriverOptions {
   /** Called when a fault could not be injected or healed. */
   onError?(error: unknown): void;
   roundMs: number;
-  /** Set for the control run, which uses no lock. It is then no error if a fault's triggering lock command never arrives. */
+  /**
+   * Set for the control run, which uses no lock. It is then no error if a fault's triggering lock command never
+   * arrives.
+   */
   isControl?: boolean;
   /**
-   * Whether to delay later faults when a timed fault ends late, as on a busy machine. Otherwise a worker could be paused directly
-   * after a Redis pause, before it has taken a job, and its pause would test nothing.
+   * Whether to delay later faults when a timed fault ends late, as on a busy machine. Otherwise a worker could be
+   * paused directly after a Redis pause, before it has taken a job, and its pause would test nothing.
    */
   keepsGaps?: boolean;
   /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
@@ -72,9 +82,15 @@ interface Waiting {
   event: Promise<"fired">;
 }
 
-/** How long the load waits for the initial faults to be injected. An injection can block if another fault has paused its server. */
+/**
+ * How long the load waits for the initial faults to be injected. An injection can block if another fault has paused its
+ * server.
+ */
 const INITIAL_LIMIT_MS = 1_000;
-/** With `keepsGaps`, the fraction of the planned gap between two faults that is kept. It is below 1, so that delays do not add up. */
+/**
+ * With `keepsGaps`, the fraction of the planned gap between two faults that is kept. It is below 1, so that delays do
+ * not add up.
+ */
 const KEPT_GAP_SHARE = 0.75;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
@@ -133,8 +149,9 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = now();
     try {
-      // Planning cannot detect overlaps between event-triggered faults, so reject a second fault of the same kind on one server here.
-      // It would save the settings that the first fault had changed, and healing it would restore those for good.
+      // Planning cannot detect overlaps between event-triggered faults, so reject a second fault of the same kind on
+      // one server here. It would save the settings that the first fault had changed, and healing it would restore
+      // those for good.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`another ${fault.name} fault is already active on this server`);
       begun.add(fault);
@@ -184,7 +201,10 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (!signal.aborted) await injectAndHeal(fault);
   }
 
-  /** Delays the fault planned at `atMs`, until most of its planned gap has passed since each earlier fault actually ended. */
+  /**
+   * Delays the fault planned at `atMs`, until most of its planned gap has passed since each earlier fault actually
+   * ended.
+   */
   async function awaitPlannedGaps(atMs: number): Promise<void> {
     for (const [{ trigger, forMs }, ended] of running) {
       const gapMs = trigger.kind === "at" && forMs !== undefined ? atMs - trigger.atMs - forMs : 0;
@@ -192,7 +212,9 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     }
   }
 
-  /** Waits for a fault's trigger event, and then runs the fault. If the load ends first, the injection counts as failed. */
+  /**
+   * Waits for a fault's trigger event, and then runs the fault. If the load ends first, the injection counts as failed.
+   */
   async function afterEvent(fault: PlannedFault, afterMs: number): Promise<void> {
     const entry = waiting.get(fault.id);
     const ended = sleepUnlessAborted(roundMs - sinceLoadStartMs(), signal).then(() => "ended" as const);
@@ -245,8 +267,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       const entry = waiting.get(line.faultId);
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
-      // Start the fault at its nth trigger event. A targeted worker counts for itself, and reports only that event. For other faults,
-      // the events of all workers are counted here.
+      // Start the fault at its nth trigger event. A targeted worker counts for itself, and reports only that event. For
+      // other faults, the events of all workers are counted here.
       if (entry.aimsAtWorkers || entry.seen === entry.fault.trigger.nth) entry.fire();
       return true;
     },
@@ -320,12 +342,15 @@ function armedTrigger(
   const event = trigger.event as TriggerEvent;
   if (!aimsAtWorkers) return { faultId: fault.id, event, nth: 0, stopHere: false };
   if (!fault.targets.includes(`worker:${worker}`)) return undefined;
-  // For an immediate pause or kill, the worker suspends itself at the trigger event, so that it does nothing more before the fault.
+  // For an immediate pause or kill, the worker suspends itself at the trigger event, so that it does nothing more
+  // before the fault.
   const stopHere = (effects.worker === "stopped" || effects.worker === "killed") && trigger.afterMs === 0;
   return { faultId: fault.id, event, nth: trigger.nth, stopHere };
 }
 
-/** Whether two faults of the same kind share a target, and might overlap because at least one is triggered by an event. */
+/**
+ * Whether two faults of the same kind share a target, and might overlap because at least one is triggered by an event.
+ */
 const mayClash = (one: PlannedFault, other: PlannedFault): boolean =>
   one.name === other.name &&
   (one.trigger.kind === "on" || other.trigger.kind === "on") &&
@@ -338,8 +363,9 @@ interface CommandTrigger {
 }
 
 /**
- * Asks the proxy to call `fire` once Redis has executed the nth matching command on the fault's target connections. Unless the fault
- * has a start delay, the reply is held until the watch ends, so that the fault is active before the client continues.
+ * Asks the proxy to call `fire` once Redis has executed the nth matching command on the fault's target connections.
+ * Unless the fault has a start delay, the reply is held until the watch ends, so that the fault is active before the
+ * client continues.
  */
 async function watchForCommand(
   system: SystemUnderTest,

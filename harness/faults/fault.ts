@@ -13,11 +13,17 @@ export interface FaultWorker {
   resume(): Promise<void>;
   /** Changes the worker's wall clock; resolves once the worker confirmed it. */
   setClock(change: ClockChange): Promise<void>;
-  /** Keeps the worker's event loop busy for this time. Resolves when the worker has been told, not when the time is over. */
+  /**
+   * Keeps the worker's event loop busy for this time. Resolves when the worker has been told, not when the time is
+   * over.
+   */
   block(durationMs: number): Promise<void>;
   /** Sends SIGKILL and starts a replacement. Returns the monotonic time just before the signal, in ns. */
   kill(): Promise<bigint>;
-  /** Sends SIGTERM, then SIGKILL after the grace period, and starts a replacement. Returns the monotonic time of SIGTERM, in ns. */
+  /**
+   * Sends SIGTERM, then SIGKILL after the grace period, and starts a replacement. Returns the monotonic time of
+   * SIGTERM, in ns.
+   */
   terminate(graceMs: number): Promise<bigint>;
   /** Runs this many busy threads in the worker, to starve its event loop of CPU time. 0 stops them. */
   setCpuLoad(threads: number): Promise<void>;
@@ -34,7 +40,8 @@ export interface ClockChange {
 }
 
 /**
- * The monotonic time at which a network fault ended. If the fault selects commands, `hits` lists the first commands that it affected.
+ * The monotonic time at which a network fault ended. If the fault selects commands, `hits` lists the first commands
+ * that it affected.
  */
 export interface FaultEnd {
   atNs: bigint;
@@ -47,13 +54,13 @@ export interface FaultNetwork {
   setFault(id: string, fault: NetworkFault): Promise<{ atNs: bigint }>;
   clearFault(id: string): Promise<FaultEnd>;
   /**
-   * Sends new connections for `node` to the node `to`, like a DNS change after a failover. Redirecting a node to itself undoes this.
-   * Not every proxy supports it.
+   * Sends new connections for `node` to the node `to`, like a DNS change after a failover. Redirecting a node to itself
+   * undoes this. Not every proxy supports it.
    */
   redirect?(node: string, to: string): Promise<void>;
   /**
-   * Calls `onApplied` once the server has executed the nth matching command. Resolves with a function that ends the watch. This method
-   * is absent if the proxy does not parse commands.
+   * Calls `onApplied` once the server has executed the nth matching command. Resolves with a function that ends the
+   * watch. This method is absent if the proxy does not parse commands.
    */
   onCommand?(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>>;
 }
@@ -84,11 +91,14 @@ export interface SystemUnderTest {
   listKeys?(server: Pick<RedisNodeHandle, "admin">): Promise<string[] | undefined>;
 }
 
-/** An injected fault. The property checks rely on when it began and ended, so report these times if their defaults would be wrong. */
+/**
+ * An injected fault. The property checks rely on when it began and ended, so report these times if their defaults would
+ * be wrong.
+ */
 export interface Injection {
   /**
-   * When the fault took effect, in monotonic ns. Defaults to when `inject` returned, or, for an instantaneous fault, to when it was
-   * called.
+   * When the fault took effect, in monotonic ns. Defaults to when `inject` returned, or, for an instantaneous fault, to
+   * when it was called.
    */
   injectedAtNs?: bigint;
   /**
@@ -105,20 +115,21 @@ export interface Injection {
 /** A fault of a server or a worker. */
 export interface ProcessFaultDefinition extends FaultWithEffects {
   /**
-   * A harmless form of a command that the fault needs and that hosting providers often disable. It is sent before a `--redis` run, to
-   * fail early.
+   * A harmless form of a command that the fault needs and that hosting providers often disable. It is sent before a
+   * `--redis` run, to fail early.
    */
   needsCommand?: readonly [string, ...string[]];
   /**
-   * Whether Holdfast's admin connection can still change TTLs during this server fault, which `testRedis` needs to advance its clock.
+   * Whether Holdfast's admin connection can still change TTLs during this server fault, which `testRedis` needs to
+   * advance its clock.
    */
   leavesTtlsWritable?: boolean;
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
 }
 
 /**
- * Any fault's implementation. The driver calls `inject` for server and worker faults, and the proxy calls `prepare` for network
- * faults.
+ * Any fault's implementation. The driver calls `inject` for server and worker faults, and the proxy calls `prepare` for
+ * network faults.
  */
 export type FaultDefinition = ProcessFaultDefinition | NetworkFaultDefinition;
 

@@ -11,8 +11,8 @@ export interface FaultSizes {
 }
 
 /**
- * For each adjustable magnitude of a profile: the faults that it controls, and its text in the plan language. `partition` replaces
- * `redis-pause` on external servers.
+ * For each adjustable magnitude of a profile: the faults that it controls, and its text in the plan language.
+ * `partition` replaces `redis-pause` on external servers.
  */
 export const sizedFaults: Readonly<Record<keyof FaultSizes, { names: readonly string[]; write(ms: number): string }>> =
   {
@@ -38,13 +38,19 @@ export const extraPauseMs = (pauseMs = DEFAULT_SIZES.pause): number =>
 /** A named, predefined fault plan, which adapts to any round of at least `minRoundMs`. */
 export interface FaultProfile {
   name: string;
-  /** The profile's name in stored plans and results, if that differs from `name`. It keeps results comparable across releases. */
+  /**
+   * The profile's name in stored plans and results, if that differs from `name`. It keeps results comparable across
+   * releases.
+   */
   storedName?: string;
   /** A one-sentence description of the profile, without a final full stop. */
   summary: string;
   /** The shortest round that the profile fits into, with the default pause length. */
   minRoundMs: number;
-  /** The shortest round that the profile supports by shortening its pauses. It does not apply if the user chose the pause length. */
+  /**
+   * The shortest round that the profile supports by shortening its pauses. It does not apply if the user chose the
+   * pause length.
+   */
   shrinksToMs?: number;
   /** The magnitudes, such as jitter or pause length, that the user can adjust in this profile. */
   sizes?: readonly (keyof FaultSizes)[];
@@ -71,8 +77,8 @@ const defaultProfile: FaultProfile = {
     const { cycleMs, every } = cycles(roundMs, CYCLE_MS + extraMs);
     const usualMs = cycleMs - extraMs;
     const scale = roundMs < this.minRoundMs ? roundMs / CYCLE_MS : 1;
-    // Pause the worker after the Redis pause, because it cannot take a new job while Redis is paused. The two pauses overlap only if
-    // the faults repeat more often than every 5 s.
+    // Pause the worker after the Redis pause, because it cannot take a new job while Redis is paused. The two pauses
+    // overlap only if the faults repeat more often than every 5 s.
     const stopAt = rounded(extraMs + catchUpMs * scale + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
     return [
       sizedFaults.jitter.write(jitter),
@@ -156,7 +162,9 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
 ];
 
-/** Divides a round into equal cycles of at least `minMs`. The returned `at` formats a fraction of a cycle as a duration. */
+/**
+ * Divides a round into equal cycles of at least `minMs`. The returned `at` formats a fraction of a cycle as a duration.
+ */
 function cycles(roundMs: number, minMs: number): { cycleMs: number; every: string; at(part: number): string } {
   // Keep each cycle near 5 s, so that a long round has many faults. A cycle must still be at least `minMs` long.
   const count = Math.max(1, Math.floor(roundMs / Math.max(CYCLE_MS, minMs)));

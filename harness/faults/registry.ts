@@ -9,7 +9,9 @@ import { restartFaults } from "./redis/restarts.ts";
 import { redisPause, stallFaults } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
 
-/** The faults that act on Redis servers. `harness/simulation/servers/server-faults.ts` defines how each is simulated. */
+/**
+ * The faults that act on Redis servers. `harness/simulation/servers/server-faults.ts` defines how each is simulated.
+ */
 export const serverFaults = {
   "redis-pause": redisPause,
   ...restartFaults,
@@ -46,7 +48,9 @@ export function definitionOf(name: string): FaultDefinition {
   return fault;
 }
 
-/** Lists the Redis commands, such as CONFIG, that an external server must allow so that these faults can be injected. */
+/**
+ * Lists the Redis commands, such as CONFIG, that an external server must allow so that these faults can be injected.
+ */
 export const commandsOfFaults = (faults: readonly { name: string }[]): NeededCommand[] =>
   Object.values(serverFaults).flatMap(({ name, needsCommand: words }) =>
     words && faults.some((fault) => fault.name === name) ? { by: `the fault ${name}`, words } : [],

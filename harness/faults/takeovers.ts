@@ -2,8 +2,8 @@ import { type PlannedFault, parseTargets } from "../contracts/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "./triggers.ts";
 
 /**
- * Detects when a fault with `takeoverWaitMs` can end early: once another worker has acquired the lock, or, with `endsAtAcquireError`,
- * once the targeted worker's acquire has failed.
+ * Detects when a fault with `takeoverWaitMs` can end early: once another worker has acquired the lock, or, with
+ * `endsAtAcquireError`, once the targeted worker's acquire has failed.
  */
 export class TakeoverDetector {
   private readonly fault: PlannedFault;

@@ -1,6 +1,7 @@
 /**
- * Makes `Temporal.Now` read `Date.now`, so that it follows a shifted or virtual clock. V8 gives it the system's time directly.
- * The function refers to nothing outside itself, because its source text is also preloaded into users' programs.
+ * Makes `Temporal.Now` read `Date.now`, so that it follows a shifted or virtual clock. V8 gives it the system's time
+ * directly. The function refers to nothing outside itself, because its source text is also preloaded into users'
+ * programs.
  */
 export function makeTemporalFollowDate(): void {
   // A user's program may run on an older Node, and some builds of Node leave Temporal out.

@@ -14,8 +14,8 @@ export interface ArmedTrigger {
 export type TriggerEvent = (typeof WORKER_EVENTS)[number] | "acquire error";
 
 /**
- * A worker's report of a fault's trigger event. It is written to a pipe synchronously, so that it arrives even if the worker stops
- * right afterwards.
+ * A worker's report of a fault's trigger event. It is written to a pipe synchronously, so that it arrives even if the
+ * worker stops right afterwards.
  */
 export interface TriggerLine {
   faultId: string;
@@ -34,12 +34,15 @@ export const reportToOrchestrator = (line: string): void => {
   writeSync(TRIGGER_DESCRIPTOR, line);
 };
 
-/** Runs in a worker: counts events such as lock grants, and synchronously reports those that trigger a fault to the main process. */
+/**
+ * Runs in a worker: counts events such as lock grants, and synchronously reports those that trigger a fault to the main
+ * process.
+ */
 export interface Triggers {
   arm(triggers: readonly ArmedTrigger[]): void;
   /**
-   * Counts an event, such as a lock grant, and reports it if it triggers a fault. Call this just before the worker continues. In a
-   * simulation, the returned promise stays pending while the fault keeps the worker stopped.
+   * Counts an event, such as a lock grant, and reports it if it triggers a fault. Call this just before the worker
+   * continues. In a simulation, the returned promise stays pending while the fault keeps the worker stopped.
    */
   happened(event: TriggerEvent, atNs: number, key?: string): void | Promise<void>;
 }

@@ -4,8 +4,9 @@ import type { ClockChange } from "./fault.ts";
 import { makeTemporalFollowDate } from "./temporal-now.ts";
 
 /**
- * A wall clock that faults can shift: `Date`, `Temporal.Now` and `performance.timeOrigin` of the whole process, so that libraries that read
- * `Date.now()` see it too. Must be installed before any of them loads. The monotonic clock is never touched.
+ * A wall clock that faults can shift: `Date`, `Temporal.Now` and `performance.timeOrigin` of the whole process, so that
+ * libraries that read `Date.now()` see it too. Must be installed before any of them loads. The monotonic clock is never
+ * touched.
  */
 export interface WallClock extends Clock {
   change(change: ClockChange): void;
@@ -48,7 +49,9 @@ export function installWallClock({ shiftsTimeOrigin = true } = {}): WallClock {
   };
 }
 
-/** Builds a `Date` constructor that takes the current time from `now`. Dates built from an explicit time are unaffected. */
+/**
+ * Builds a `Date` constructor that takes the current time from `now`. Dates built from an explicit time are unaffected.
+ */
 function dateReading(TrueDate: DateConstructor, now: () => number): DateConstructor {
   return new Proxy(TrueDate, {
     construct(target, args: unknown[], newTarget) {

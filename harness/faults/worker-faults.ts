@@ -126,7 +126,10 @@ export const workerSlow = workerFault({
   },
 });
 
-/** Returns the earliest of several times in ns. A fault with several targets counts as starting when it hits the first one. */
+/**
+ * Returns the earliest of several times in ns. A fault with several targets counts as starting when it hits the first
+ * one.
+ */
 function earliest(timesNs: readonly bigint[]): bigint {
   const [first] = [...timesNs].sort((a, b) => (a < b ? -1 : 1));
   if (first === undefined) throw new Error("cannot record the time of a fault that has no target");

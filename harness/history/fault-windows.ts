@@ -11,12 +11,16 @@ export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" 
   nodes: readonly number[];
   /** True if the fault targets a server itself, as `node:1` does, rather than one client's link to it. */
   isAimedAtNode: boolean;
-  /** What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name. */
+  /**
+   * What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name.
+   */
   effects: FaultEffects;
   injected?: HistoryEvent;
   healed?: HistoryEvent;
   startNs: number;
-  /** When the fault was healed. An instantaneous fault ends at its start, and an unhealed one at the end of the round. */
+  /**
+   * When the fault was healed. An instantaneous fault ends at its start, and an unhealed one at the end of the round.
+   */
   endNs: number;
   /** Why the fault could not be injected or healed. */
   error?: string;
@@ -36,7 +40,10 @@ export function overlapsInterval(window: { startNs: number; endNs: number }, sta
   return window.startNs < endNs && window.endNs > startNs;
 }
 
-/** Did the fault interrupt the work of a worker, a server or a connection? Other faults only make something slow or wrong. */
+/**
+ * Did the fault interrupt the work of a worker, a server or a connection? Other faults only make something slow or
+ * wrong.
+ */
 export function isInterruptingFault({ effects: { worker, server, link } }: Pick<FaultWindow, "effects">): boolean {
   return worker !== undefined || server !== undefined || link !== undefined;
 }
@@ -93,8 +100,8 @@ export function loadStartNs(index: RoundIndex): number {
 
 function readWindows(index: RoundIndex): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // A fault with no recorded end was instantaneous if the round recorded that all faults were over. Otherwise the round was cut
-  // short, and the fault lasts until its last event.
+  // A fault with no recorded end was instantaneous if the round recorded that all faults were over. Otherwise the round
+  // was cut short, and the fault lasts until its last event.
   const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
   for (const event of index.faults) {
     const { id, target, action } = detailOf(event);
@@ -123,7 +130,8 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
     name,
     target,
     workers,
-    // In a cluster, treat the fault as affecting all nodes, because the history does not record which node stores which key.
+    // In a cluster, treat the fault as affecting all nodes, because the history does not record which node stores which
+    // key.
     nodes: event.detail?.inCluster ? [] : nodes,
     isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
     params,
@@ -158,7 +166,10 @@ export function totalOverlapNs({ startNs, endNs }: TimeSpan, others: readonly Ti
   return covered;
 }
 
-/** The pauses of this worker: faults that stopped its process or blocked its event loop. It can do nothing meanwhile, not even renew. */
+/**
+ * The pauses of this worker: faults that stopped its process or blocked its event loop. It can do nothing meanwhile,
+ * not even renew.
+ */
 export function workerPauses(index: RoundIndex, workerNumber: number): FaultWindow[] {
   return faultWindows(index).filter((window) => pausesWorker(window) && window.workers.includes(workerNumber));
 }
@@ -168,7 +179,10 @@ export function pausesWorker({ effects: { worker } }: Pick<FaultWindow, "effects
   return worker === "stopped" || worker === "blocked";
 }
 
-/** How long the machine let a process wait for a processor, ms. The time for which a fault stopped or blocked the process does not count. */
+/**
+ * How long the machine let a process wait for a processor, ms. The time for which a fault stopped or blocked the
+ * process does not count.
+ */
 export function sampledCpuWaitMs(index: RoundIndex, sample: HistoryEvent): number {
   const delayMs = eventLoopDelayMs(sample) ?? 0;
   const sampled: TimeSpan = { startNs: sample.atNs - WORKER_SAMPLE_INTERVAL_NS - delayMs * 1e6, endNs: sample.atNs };
@@ -177,8 +191,8 @@ export function sampledCpuWaitMs(index: RoundIndex, sample: HistoryEvent): numbe
 }
 
 /**
- * Estimates the CPU scheduling delay in a time span: the smallest of the workers' maximum event loop delays. If only one worker is
- * delayed, its lock may be the cause rather than machine load.
+ * Estimates the CPU scheduling delay in a time span: the smallest of the workers' maximum event loop delays. If only
+ * one worker is delayed, its lock may be the cause rather than machine load.
  */
 export function estimateCpuWaitNs(index: RoundIndex, { startNs, endNs }: TimeSpan): number {
   const delays = new Map<number, number>();
@@ -197,8 +211,8 @@ export function estimateCpuWaitNs(index: RoundIndex, { startNs, endNs }: TimeSpa
 /** How long a process may take to resume work after a pause. */
 const AWAKE_NS = 100e6;
 /**
- * How often a process must be scheduled to detect a lost lock: to query Redis, often to resend the full script, to read the replies,
- * and to notify the job.
+ * How often a process must be scheduled to detect a lost lock: to query Redis, often to resend the full script, to read
+ * the replies, and to notify the job.
  */
 const STEPS_TO_LEARN = 4;
 
@@ -212,8 +226,8 @@ export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: num
 }
 
 /**
- * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one of these
- * assumptions. A finding names the broken assumption that caused it.
+ * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one
+ * of these assumptions. A finding names the broken assumption that caused it.
  */
 export interface DataLossOrClockFault extends Pick<FaultWindow, "nodes"> {
   name: Exclude<FaultEffects["takesKeys"], "amnesia" | undefined> | "restart without data" | "server clock step";
@@ -222,7 +236,10 @@ export interface DataLossOrClockFault extends Pick<FaultWindow, "nodes"> {
   event: HistoryEvent;
 }
 
-/** Lists, in time order, the faults that made Redis lose keys or changed its clock. Every Redis lock assumes that neither happens. */
+/**
+ * Lists, in time order, the faults that made Redis lose keys or changed its clock. Every Redis lock assumes that
+ * neither happens.
+ */
 const brokenAssumptions = memoizePerObject((index: RoundIndex): readonly DataLossOrClockFault[] =>
   faultWindows(index)
     .flatMap(assumptionsBrokenBy)
@@ -234,7 +251,10 @@ export function listDataLossOrClockFaults(index: RoundIndex, startNs: number, en
   return brokenAssumptions(index).filter((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
 }
 
-/** The first fault that moved the clock of this server between two moments. Its keys then expire earlier or later than planned. */
+/**
+ * The first fault that moved the clock of this server between two moments. Its keys then expire earlier or later than
+ * planned.
+ */
 export function findServerClockJump(
   index: RoundIndex,
   node: number,
@@ -261,8 +281,8 @@ function assumptionsBrokenBy(window: FaultWindow): DataLossOrClockFault[] {
 export const faultCompletedAtNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
 
 /**
- * The time spans in which a fault changes a clock. An offset steps it at injection and at healing; drift affects the whole fault
- * window.
+ * The time spans in which a fault changes a clock. An offset steps it at injection and at healing; drift affects the
+ * whole fault window.
  */
 function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) {
   if (!injected) return [];
@@ -272,8 +292,8 @@ function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) 
 }
 
 /**
- * For how long faults interrupted this worker within a stretch, ns. A lock that needs a majority of servers is interrupted only
- * when too few of them are left.
+ * For how long faults interrupted this worker within a stretch, ns. A lock that needs a majority of servers is
+ * interrupted only when too few of them are left.
  */
 export function workerOutageNs(index: RoundIndex, span: TimeSpan, worker: number): number {
   const interruptions = interruptionsDuring(index)(span).filter((window) => faultAffectsWorker(window, worker));

@@ -18,8 +18,8 @@ export function journalPath(folder: string, round: number, armIndex: number, who
 }
 
 /**
- * An event to record. The journal adds the round and the lock's name, and defaults the time and worker. Undefined fields are not
- * written.
+ * An event to record. The journal adds the round and the lock's name, and defaults the time and worker. Undefined
+ * fields are not written.
  */
 export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
   [Field in Exclude<keyof HistoryEvent, "op" | "phase" | "round" | "arm">]?: HistoryEvent[Field] | undefined;
@@ -29,9 +29,9 @@ export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
 export type JobDeliveryFields = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
 
 /**
- * An append-only log of one process's events in one test round, with one JSON event per line. Entries are buffered until the end of
- * the tick, or until `flush`. A worker flushes before each externally visible step, so that a kill cannot hide it: an acquire, a
- * release, a job's side effect or a lost-lock signal.
+ * An append-only log of one process's events in one test round, with one JSON event per line. Entries are buffered
+ * until the end of the tick, or until `flush`. A worker flushes before each externally visible step, so that a kill
+ * cannot hide it: an acquire, a release, a job's side effect or a lost-lock signal.
  */
 export interface Journal {
   /** Now, in ns since the start of the run. */
@@ -52,8 +52,8 @@ interface JournalOptions {
   worker: number;
   incarnation?: number;
   /**
-   * How long to buffer journal entries. Default: until the end of the tick. The orchestrator buffers longer to leave CPU time to the
-   * workers, which is safe because no fault kills it.
+   * How long to buffer journal entries. Default: until the end of the tick. The orchestrator buffers longer to leave
+   * CPU time to the workers, which is safe because no fault kills it.
    */
   writeAfterMs?: number;
   /** Called on the first write error, after which entries are dropped. Without this callback, the error is thrown. */
@@ -153,7 +153,10 @@ const BUFFER_BYTES = 1 << 16;
 /** No character of a JavaScript string takes more bytes than this in UTF-8. */
 const MAX_BYTES_PER_CHARACTER = 3;
 
-/** Returns a writer that continues after short writes, which `writeSync` makes on a nearly full disk. Short strings reuse one buffer. */
+/**
+ * Returns a writer that continues after short writes, which `writeSync` makes on a nearly full disk. Short strings
+ * reuse one buffer.
+ */
 function wholeWriter(descriptor: number): (text: string) => void {
   const buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   return (text) => {
@@ -164,7 +167,8 @@ function wholeWriter(descriptor: number): (text: string) => void {
 }
 
 /**
- * Merges the journals of a run into its history, and deletes them. A run that ended before its servers started has none.
+ * Merges the journals of a run into its history, and deletes them. A run that ended before its servers started has
+ * none.
  * @throws StorageError when the history cannot be written. The journals stay, and can be read in its place
  */
 export async function storeHistory(folder: string, header: Omit<HistoryHeader, "schema">): Promise<void> {
@@ -185,10 +189,10 @@ export function listJournalFiles(folder: string): string[] {
 }
 
 /**
- * Merges the journals of all processes into one history, in the order of time. Events of the same time keep the order of
- * `files`. A journal is open only while its events are merged. The history gets its name only when it is complete. The
- * header says how many events there are. A line that a kill has cut off is left out: a worker writes before each step that others
- * can see, so the step of this line did not happen.
+ * Merges the journals of all processes into one history, in the order of time. Events of the same time keep the order
+ * of `files`. A journal is open only while its events are merged. The history gets its name only when it is complete.
+ * The header says how many events there are. A line that a kill has cut off is left out: a worker writes before each
+ * step that others can see, so the step of this line did not happen.
  * @throws StorageError when it cannot be written; the journals are as they were
  */
 export async function mergeJournals(
@@ -279,7 +283,10 @@ async function refill(cursor: Cursor): Promise<boolean> {
   }
 }
 
-/** The reordering window for journal lines. Events are timestamped before they are written, so lines can be out of order. */
+/**
+ * The reordering window for journal lines. Events are timestamped before they are written, so lines can be out of
+ * order.
+ */
 const REORDER_WINDOW_NS = 30e9;
 const JOURNAL_CHUNK = 1 << 18;
 
@@ -310,8 +317,8 @@ async function* orderedLines(file: string): AsyncGenerator<TimedLine[]> {
 }
 
 /**
- * Extracts a journal line's timestamp, usually without parsing the JSON. Undefined for a torn line. A second timestamp means that a
- * crash truncated one line, and the next was appended to it.
+ * Extracts a journal line's timestamp, usually without parsing the JSON. Undefined for a torn line. A second timestamp
+ * means that a crash truncated one line, and the next was appended to it.
  */
 function timeOf(text: string): number | undefined {
   const leading = /^\{"atNs":(-?\d+),.*\}$/.exec(text)?.[1];
@@ -419,6 +426,9 @@ function countLines(buffer: Buffer, end: number): number {
   return newlines;
 }
 
-/** Detects a file that another tool re-encoded, by a byte order mark or carriage returns. Such a file is read in one piece. */
+/**
+ * Detects a file that another tool re-encoded, by a byte order mark or carriage returns. Such a file is read in one
+ * piece.
+ */
 const wasSavedAgain = (start: Buffer): boolean =>
   getBOMEncoding(start) !== null || start.subarray(0, 1 << 16).includes("\r");

@@ -8,12 +8,15 @@ export type KeyChange =
   | { kind: "delete"; ifValue?: string | undefined }
   /** Removes the named fields or members, or those whose score lies in a range. */
   | { kind: "remove"; fits(member: string, value: string): boolean; isByName: boolean }
-  /** Sets the TTL, or removes it if null. `onlyIf` is EXPIRE's NX, XX, GT or LT. With `fields`, only those hash fields expire. */
+  /**
+   * Sets the TTL, or removes it if null. `onlyIf` is EXPIRE's NX, XX, GT or LT. With `fields`, only those hash fields
+   * expire.
+   */
   | { kind: "expire"; ttlMs: number | null; onlyIf?: string | undefined; fields?: readonly string[] }
   | { kind: "rename"; from: string; to: string; onlyIf: "absent" | "any" }
   /**
-   * `count` covers INCR and similar commands. A `none` command neither reads nor changes the key, and an `unknown` one may do
-   * anything.
+   * `count` covers INCR and similar commands. A `none` command neither reads nor changes the key, and an `unknown` one
+   * may do anything.
    */
   | { kind: "read" | "count" | "flush" | "none" | "unknown" };
 
@@ -166,8 +169,8 @@ function splitAtFields([, ...words]: readonly string[]): { options: string[]; fi
 
 function readHSetEx(args: readonly string[], ttlMs: number | undefined): KeyChange {
   const { options, fields } = splitAtFields(args);
-  // Model HSETEX only for a single field without NX or XX. With several fields its condition covers all of them together, and
-  // Valkey's NX and XX apply to the whole key.
+  // Model HSETEX only for a single field without NX or XX. With several fields its condition covers all of them
+  // together, and Valkey's NX and XX apply to the whole key.
   if (fields.length !== 2 || options.includes("NX") || options.includes("XX")) return { kind: "unknown" };
   const onlyIf = options.includes("FNX") ? "absent" : options.includes("FXX") ? "present" : "any";
   return {
@@ -190,7 +193,10 @@ function readZAdd(words: readonly string[]): KeyChange {
   return writeMembers("set", members, options.includes("NX") ? "absent" : options.includes("XX") ? "present" : "any");
 }
 
-/** Whether a score is within a Redis score range. A bound is a number, `-inf` or `+inf`, and a leading `(` makes it exclusive. */
+/**
+ * Whether a score is within a Redis score range. A bound is a number, `-inf` or `+inf`, and a leading `(` makes it
+ * exclusive.
+ */
 function isWithin(score: number, from: string, to: string): boolean {
   const [low, high] = [from, to].map((bound) => Number(bound.replace("(", "").replace(/inf/i, "Infinity")));
   return (from.startsWith("(") ? score > low! : score >= low!) && (to.startsWith("(") ? score < high! : score <= high!);

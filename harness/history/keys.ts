@@ -35,8 +35,8 @@ export interface KeyLifetime extends TimeSpan {
   /** Later commands that rewrote the entry or set its key's TTL. */
   changes: AppliedKeyChange[];
   /**
-   * How the entry ended. Absent, with an infinite `endNs`, if it outlived the trace. `lost` means data loss, such as a flush or
-   * eviction.
+   * How the entry ended. Absent, with an infinite `endNs`, if it outlived the trace. `lost` means data loss, such as a
+   * flush or eviction.
    */
   end?: {
     how: "deleted" | "replaced" | "expired" | "lost" | "unknown";
@@ -56,16 +56,24 @@ export interface AppliedKeyChange {
   ttlMs: number | null;
   /** True if the command itself set the key's TTL, and false if it kept the existing one. */
   setsTtl: boolean;
-  /** The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the key has none. */
+  /**
+   * The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the
+   * key has none.
+   */
   ttlFrom?: AppliedKeyChange | undefined;
-  /** True for an atomic check-and-set: a conditional command, a script that read the key first, or a transaction under WATCH. */
+  /**
+   * True for an atomic check-and-set: a conditional command, a script that read the key first, or a transaction under
+   * WATCH.
+   */
   isChecked: boolean;
 }
 
 export interface KeyStates {
   /** All key entries, in order of creation. */
   entries: KeyLifetime[];
-  /** The periods in which a key's state is unknown. A period without `physicalKey` applies to all keys on the server. */
+  /**
+   * The periods in which a key's state is unknown. A period without `physicalKey` applies to all keys on the server.
+   */
   unknown: (TimeSpan & { node: number; physicalKey?: string })[];
 }
 
@@ -90,8 +98,8 @@ export function reconstructKeyStates(
 }
 
 /**
- * Assigns each key to the owner of the token that it holds. A fair lock queues its waiters' tokens, and whichever call finds the lock
- * free writes the next one. A value that several keys have held is not a token.
+ * Assigns each key to the owner of the token that it holds. A fair lock queues its waiters' tokens, and whichever call
+ * finds the lock free writes the next one. A value that several keys have held is not a token.
  */
 function assignHandedOverKeys(entries: readonly KeyLifetime[], trace: readonly TraceEvent[]): void {
   const byValue = Map.groupBy(entries, ({ value }) => value);
@@ -119,8 +127,8 @@ export const findLastKeyChange = (
 ): AppliedKeyChange => changes.findLast((change) => change.atNs <= atNs) ?? written;
 
 /**
- * The command that last started or renewed an entry's lease, as of `atNs`. For a set member any write counts, because its score may
- * encode the lease.
+ * The command that last started or renewed an entry's lease, as of `atNs`. For a set member any write counts, because
+ * its score may encode the lease.
  */
 export function findLastLeaseChange(entry: KeyLifetime, atNs?: number): AppliedKeyChange {
   const last = findLastKeyChange(entry, atNs);
@@ -146,7 +154,10 @@ interface Key {
   unnoticed: KeyLifetime[];
 }
 
-/** A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly late. */
+/**
+ * A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly
+ * late.
+ */
 export const UNSURE_MS = 5;
 
 /** Reconstructs one Redis server's keys by replaying its command trace. */
@@ -158,12 +169,18 @@ export class KeyspaceReplayer {
   private script: { read: string[]; written: KeyLifetime[] } = { read: [], written: [] };
   /** The keys that each connection watches, and whether it has sent MULTI. */
   private readonly watches = new Map<string, { keys: string[]; isInTransaction: boolean }>();
-  /** Until this time, a key seen for the first time has an unknown state, because it may have been written during a gap in the trace. */
+  /**
+   * Until this time, a key seen for the first time has an unknown state, because it may have been written during a gap
+   * in the trace.
+   */
   private unsureUntilNs = Number.NEGATIVE_INFINITY;
   private longestTtlMs = 0;
   private nowNs = 0;
 
-  /** @param states collects the lifetime of every Redis key as commands are replayed. Without it, only the current keys are kept */
+  /**
+   * @param states collects the lifetime of every Redis key as commands are replayed. Without it, only the current keys
+   * are kept
+   */
   constructor(node: number, states?: KeyStates) {
     this.node = node;
     this.states = states;
@@ -180,7 +197,9 @@ export class KeyspaceReplayer {
     else if (detail.kind === "expired") this.noteExpiry(this.keyOf(detail), event);
   }
 
-  /** The string stored at a command's key when the command runs. Undefined if the key is absent or its state is unknown. */
+  /**
+   * The string stored at a command's key when the command runs. Undefined if the key is absent or its state is unknown.
+   */
   findString({ db = 0, physicalKey, serverMs }: CommandDetail): KeyLifetime | undefined {
     const key = this.keys.get(`${db} ${physicalKey}`);
     return key && key.expiresMs >= serverMs ? key.entries.get("") : undefined;
@@ -313,8 +332,8 @@ export class KeyspaceReplayer {
   }
 
   /**
-   * Whether a write updates an entry rather than replacing it: the value is unchanged, or its owner does a compare-and-set, as in
-   * renewing `token:expiry`.
+   * Whether a write updates an entry rather than replacing it: the value is unchanged, or its owner does a
+   * compare-and-set, as in renewing `token:expiry`.
    */
   private continues(entry: KeyLifetime, value: string, { worker, isChecked, event }: AppliedKeyChange): boolean {
     if (entry.type === "set" || entry.value === value || this.script.written.includes(entry)) return true;
@@ -375,15 +394,18 @@ export class KeyspaceReplayer {
     this.clear(key, { how: "expired", event: event ?? notice }, atNs);
   }
 
-  /** Expires a set member. Discards the TTLs that other holders later set on the key, which did not extend this member's lease. */
+  /**
+   * Expires a set member. Discards the TTLs that other holders later set on the key, which did not extend this member's
+   * lease.
+   */
   private expireMember(key: Key, entry: KeyLifetime, event: CommandEvent, atNs: number): void {
     entry.changes = entry.changes.filter((change) => change.atNs <= lastWriteOf(entry).atNs + 1e6);
     this.end(key, entry, { how: "expired", event }, atNs);
   }
 
   /**
-   * Attaches an expiry notification to its entries without setting their end time: it arrives on another connection, and may
-   * overtake commands.
+   * Attaches an expiry notification to its entries without setting their end time: it arrives on another connection,
+   * and may overtake commands.
    */
   private noteExpiry(key: Key, event: TraceEvent): void {
     const isDue = key.expiresNs <= this.nowNs + UNSURE_MS * 1e6;
@@ -442,7 +464,10 @@ export class KeyspaceReplayer {
 const lastWriteOf = ({ written, changes }: KeyLifetime): AppliedKeyChange =>
   changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
 
-/** When a sorted set member's lease ends. Members have no TTL, so the score is read as the Unix time of the lease's end or start. */
+/**
+ * When a sorted set member's lease ends. Members have no TTL, so the score is read as the Unix time of the lease's end
+ * or start.
+ */
 function leaseEndMs(entry: KeyLifetime): number {
   const { ttlMs } = findLastKeyChange(entry);
   if (!/^\d{13}$/.test(entry.value)) return Number.POSITIVE_INFINITY;

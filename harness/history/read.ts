@@ -15,7 +15,10 @@ export interface StoredHistory {
   armRounds: ArmRound[];
   header?: HistoryHeader | undefined;
   torn: TornLine[];
-  /** False if the run ended before its per-process journals were merged, so that the events were read from those journals. */
+  /**
+   * False if the run ended before its per-process journals were merged, so that the events were read from those
+   * journals.
+   */
   merged: boolean;
   events: number;
 }
@@ -37,7 +40,8 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
 
 /**
  * Reads a run's recorded events, grouped by round and lock.
- * @param merged true for a finished run's single history file, false for per-process logs, which may have truncated lines
+ * @param merged true for a finished run's single history file, false for per-process logs, which may have truncated
+ * lines
  */
 export async function readHistoryFiles(files: readonly string[], merged: boolean): Promise<StoredHistory> {
   const rounds = collectRounds();
@@ -56,8 +60,8 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
 }
 
 /**
- * Explains why a finished run's history is incomplete, or returns undefined. Checks would otherwise assume that the missing events
- * never happened.
+ * Explains why a finished run's history is incomplete, or returns undefined. Checks would otherwise assume that the
+ * missing events never happened.
  */
 export function explainIncompleteHistory({ header, torn, events }: StoredHistory): string | undefined {
   if (events === 0) return "The recorded history has no events, so this run cannot be checked again";
@@ -85,7 +89,10 @@ function readBinary(file: string): StoredHistory {
   return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
 }
 
-/** Groups events by round and by lock or baseline. Batches may come in any order, since each group is sorted by time at the end. */
+/**
+ * Groups events by round and by lock or baseline. Batches may come in any order, since each group is sorted by time at
+ * the end.
+ */
 interface RoundCollector {
   add(events: readonly HistoryEvent[]): void;
   /** Returns the event groups, ordered by round and then by when each lock or baseline ran. */
@@ -128,7 +135,9 @@ function inOrder(events: readonly HistoryEvent[]): boolean {
 }
 
 export interface HistoryFileMetadata {
-  /** The history file's first line, which identifies the run. Absent in a per-process event log, which has no header. */
+  /**
+   * The history file's first line, which identifies the run. Absent in a per-process event log, which has no header.
+   */
   header?: HistoryHeader;
   torn: TornLine[];
 }
@@ -214,8 +223,8 @@ function broken(file: string, line: number, problem: string): UsageError {
 }
 
 /**
- * Validates a history event, and returns the error message, if any. This is ten times as fast as the Zod schema. A test checks that
- * both agree.
+ * Validates a history event, and returns the error message, if any. This is ten times as fast as the Zod schema. A test
+ * checks that both agree.
  */
 export function findEventValidationError(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not an object";
@@ -255,7 +264,10 @@ function wrong(field: string, wanted: string, value: unknown): string {
   return `${field} is ${JSON.stringify(value) ?? "missing"}, not ${wanted}`;
 }
 
-/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
+/**
+ * A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any
+ * line.
+ */
 interface TornLine {
   file: string;
   line: number;

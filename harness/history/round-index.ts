@@ -3,7 +3,10 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { memoizePerObject } from "../core/collections.ts";
 
-/** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
+/**
+ * One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after
+ * a kill.
+ */
 export interface RecordedCall {
   invoke?: HistoryEvent;
   /** The call's completion event. Absent if the call never returned. */
@@ -44,7 +47,9 @@ export interface WorkerIncarnation {
   killed?: HistoryEvent;
   /** The last event that the process itself wrote. */
   lastOwn?: HistoryEvent;
-  /** The error bound of a remote worker's timestamps. Absent for a local worker, which shares the orchestrator's clock. */
+  /**
+   * The error bound of a remote worker's timestamps. Absent for a local worker, which shares the orchestrator's clock.
+   */
   clockErrorNs?: number;
 }
 
@@ -67,7 +72,9 @@ export interface RoundIndex {
   milestones: ReadonlyMap<string, HistoryEvent>;
 }
 
-/** Groups a round's events by job execution, worker process and kind. The result is cached, because all checks need it. */
+/**
+ * Groups a round's events by job execution, worker process and kind. The result is cached, because all checks need it.
+ */
 export const indexRoundEvents = memoizePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
 
 type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
@@ -131,7 +138,10 @@ function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: Hi
   else if (arrival.end?.phase !== "ok") arrival.end = event;
 }
 
-/** Finds the worker process that an event is about. The orchestrator's events have `worker` 0, and name the worker in `detail`. */
+/**
+ * Finds the worker process that an event is about. The orchestrator's events have `worker` 0, and name the worker in
+ * `detail`.
+ */
 function incarnationOf(incarnations: Map<string, WorkerIncarnation>, event: HistoryEvent): WorkerIncarnation {
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
@@ -146,7 +156,8 @@ function noteWorker(incarnation: WorkerIncarnation, event: HistoryEvent): void {
       incarnation.started ??= event;
       break;
     case "ready":
-      // Both the worker and the orchestrator record `ready`. Prefer the worker's event, which has the lock's capabilities.
+      // Both the worker and the orchestrator record `ready`. Prefer the worker's event, which has the lock's
+      // capabilities.
       if (!incarnation.ready?.detail?.capabilities) incarnation.ready = event;
       break;
     case "stopping":
@@ -175,7 +186,10 @@ function holdName({ key, token, worker, incarnation = 1 }: HistoryEvent): string
   return `${worker}.${incarnation} ${key} ${token}`;
 }
 
-/** Builds an execution id from the lock key and the worker, for events that have none, as with `--rate max`, which runs no jobs. */
+/**
+ * Builds an execution id from the lock key and the worker, for events that have none, as with `--rate max`, which runs
+ * no jobs.
+ */
 function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): string {
   return `${key}@${worker}.${incarnation}`;
 }
@@ -234,8 +248,8 @@ function draft(id: string, event: HistoryEvent): ExecutionDraft {
 }
 
 /**
- * Pairs a completion event with the oldest pending call. If a retry resolves a call's unknown outcome, the later completion replaces
- * the first.
+ * Pairs a completion event with the oldest pending call. If a retry resolves a call's unknown outcome, the later
+ * completion replaces the first.
  */
 function noteOperation(operations: readonly RecordedCall[], event: HistoryEvent): readonly RecordedCall[] {
   const list = operations === NONE ? [] : (operations as RecordedCall[]);
@@ -296,8 +310,8 @@ export function findWorkerIncarnation(
 }
 
 /**
- * The error bound of a worker's timestamps: 0 for local workers, and the clock synchronization error for remote ones. Checks apply
- * it in the lock's favour, so that clock error never causes a finding.
+ * The error bound of a worker's timestamps: 0 for local workers, and the clock synchronization error for remote ones.
+ * Checks apply it in the lock's favour, so that clock error never causes a finding.
  */
 export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
   return findWorkerIncarnation(index, id)?.clockErrorNs ?? 0;
@@ -307,8 +321,8 @@ export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
 export const WORKER_SAMPLE_INTERVAL_NS = 1.2e9;
 
 /**
- * A worker's maximum event loop delay since the previous sample, or undefined if unmeasured. A recorded 0 counts as unmeasured,
- * because an overloaded machine can starve the monitor itself.
+ * A worker's maximum event loop delay since the previous sample, or undefined if unmeasured. A recorded 0 counts as
+ * unmeasured, because an overloaded machine can starve the monitor itself.
  */
 export function eventLoopDelayMs({ detail }: HistoryEvent): number | undefined {
   const delayMs = detail?.loopDelayMaxMs;
@@ -316,8 +330,8 @@ export function eventLoopDelayMs({ detail }: HistoryEvent): number | undefined {
 }
 
 /**
- * Was the lock refused because somebody held it? A refusal for another reason (the work is done, a circuit is open) does not
- * count.
+ * Was the lock refused because somebody held it? A refusal for another reason (the work is done, a circuit is open)
+ * does not count.
  */
 export function isRefusedAsHeld({ end }: RecordedCall): boolean {
   return end?.phase === "fail" && end.outcome === "refused" && end.detail?.reason === undefined;

@@ -27,8 +27,8 @@ export function amendTraceEvent<Event extends HistoryEvent>(event: Event, facts:
 export const MAX_TRACE_DELAY_NS = 5e9;
 
 /**
- * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by the smallest
- * delay of any command, and never exceeds the receive time.
+ * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by
+ * the smallest delay of any command, and never exceeds the receive time.
  */
 export const executedAtNs = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = measureTraceDelays(index);
@@ -48,9 +48,9 @@ export const isCommandTimeKnown = memoizePerObject((index: RoundIndex): ((event:
 });
 
 /**
- * The delivery delay of each trace event: its receive time minus its server timestamp, relative to the smallest such offset on that
- * server. A clock step changes the offset, so events before and after it are handled separately. No delay is known while the clock
- * drifts.
+ * The delivery delay of each trace event: its receive time minus its server timestamp, relative to the smallest such
+ * offset on that server. A clock step changes the offset, so events before and after it are handled separately. No
+ * delay is known while the clock drifts.
  */
 export const measureTraceDelays = memoizePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
@@ -73,8 +73,8 @@ export const measureTraceDelays = memoizePerObject((index: RoundIndex): Readonly
 });
 
 /**
- * Subtracts injected server pauses from a traced command's delay. A server that is paused right after a command reports it only when
- * it resumes.
+ * Subtracts injected server pauses from a traced command's delay. A server that is paused right after a command reports
+ * it only when it resumes.
  */
 export function subtractServerPauses(index: RoundIndex, { atNs, detail }: HistoryEvent, lateNs: number): number {
   if (lateNs <= COMMAND_TIME_ERROR_NS) return lateNs;
@@ -85,14 +85,16 @@ export function subtractServerPauses(index: RoundIndex, { atNs, detail }: Histor
 }
 
 /**
- * The time at which a traced command was received, minus Redis's timestamp for it, in ns. The two clocks have different origins, so
- * only differences between such offsets are meaningful.
+ * The time at which a traced command was received, minus Redis's timestamp for it, in ns. The two clocks have different
+ * origins, so only differences between such offsets are meaningful.
  */
 function receiveOffsetNs({ atNs, detail }: HistoryEvent): number {
   return atNs - Number(detail?.serverMs) * 1e6;
 }
 
-/** Splits one server's commands at each clock jump, and drops the segments in which the clock ran at the wrong speed. */
+/**
+ * Splits one server's commands at each clock jump, and drops the segments in which the clock ran at the wrong speed.
+ */
 function splitAtClockSteps(index: RoundIndex, commands: readonly HistoryEvent[]): HistoryEvent[][] {
   const { node } = commands[0]!.detail as unknown as TraceDetail;
   const stretches: HistoryEvent[][] = [];
@@ -121,7 +123,10 @@ interface ClockStep {
 /** The maximum time between a clock fault's timestamp and the clock jump that shows in the command trace. */
 const STEP_SEEN_NS = 2e9;
 
-/** Lists a server's injected clock jumps. A fault's start is timestamped before the jump, and its end after the jump back. */
+/**
+ * Lists a server's injected clock jumps. A fault's start is timestamped before the jump, and its end after the jump
+ * back.
+ */
 function clockSteps(index: RoundIndex, node: number): ClockStep[] {
   return faultWindows(index)
     .filter((window) => window.effects.clock?.of === "server")
@@ -139,7 +144,10 @@ function clockSteps(index: RoundIndex, node: number): ClockStep[] {
     .sort((a, b) => a.latestNs - b.latestNs);
 }
 
-/** The index of the first command after a clock step, found by the jump in the offset between receive time and server time. */
+/**
+ * The index of the first command after a clock step, found by the jump in the offset between receive time and server
+ * time.
+ */
 function stepAt(commands: readonly HistoryEvent[], from: number, { earliestNs, latestNs }: ClockStep): number {
   const changes: { position: number; changeNs: number }[] = [];
   for (let position = from; position < commands.length; position += 1) {

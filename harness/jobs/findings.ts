@@ -1,4 +1,5 @@
-// Words a finding about a job from its harm and its situation, so that one bug has one title and one fix in every kind of run.
+// Words a finding about a job from its harm and its situation, so that one bug has one title and one fix in every kind
+// of run.
 import type { AppEvent } from "../service/record/events.ts";
 import type { LockHold } from "./infer/locks.ts";
 import { getSituation } from "./situations.ts";
@@ -22,7 +23,10 @@ export type Harm = keyof typeof HARMS;
 export const formatJobTitle = (harm: Harm, when: string | undefined): string =>
   `A job ${HARMS[harm].text} ${when ? `if ${when}` : "without any fault"}`;
 
-/** Titles a lost or repeated job. Undefined for a finding of any other check. @param faults the situations that it needs together */
+/**
+ * Titles a lost or repeated job. Undefined for a finding of any other check. @param faults the situations that it needs
+ * together
+ */
 export function titleJobHarm(check: string | undefined, faults: readonly string[]): string | undefined {
   const harm = (["lost", "repeated"] as const).find((one) => HARMS[one].check === check);
   return harm && formatJobTitle(harm, [...new Set(faults.map((fault) => getSituation(fault).when))].join(" and "));
@@ -34,7 +38,10 @@ const MAKE_IDEMPOTENT =
 const CLAIM_FIRST =
   "Claim the work with SET NX before the effect, on a key that is the same for every delivery and is kept. A crash can then lose the work, but not repeat it.";
 
-/** Advises on a lock that expired during its job. If the program renews that key, the events do not show why the renewals ended. */
+/**
+ * Advises on a lock that expired during its job. If the program renews that key, the events do not show why the
+ * renewals ended.
+ */
 export const adviseOnExpiry = ({ key }: LockHold, events: readonly AppEvent[]): string | undefined =>
   events.some((event) => event.op === "extend" && event.key === key)
     ? undefined
@@ -46,7 +53,10 @@ export const adviseOnDeletion = ({ release }: LockHold): string | undefined =>
     ? "Delete a lock only if it still has your token. Compare and delete in one script."
     : undefined;
 
-/** Chooses the fix for an effect that an effect option observed. @param ofCause the fix for the finding's cause, if that is known */
+/**
+ * Chooses the fix for an effect that an effect option observed. @param ofCause the fix for the finding's cause, if that
+ * is known
+ */
 export function chooseJobFix(
   check: string | undefined,
   ofCause: string | undefined,

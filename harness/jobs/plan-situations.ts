@@ -1,5 +1,5 @@
-// Decides from the options which rows of the table of situations a real run tests, and how. A check or an effect option adds the timed
-// trials, and removes no row.
+// Decides from the options which rows of the table of situations a real run tests, and how. A check or an effect option
+// adds the timed trials, and removes no row.
 import { ORDINARY_EVENTS_TEST } from "../contracts/command-fault.ts";
 import type { OptionValues } from "../core/config/option.ts";
 import { invalidOptionsError } from "../core/errors.ts";
@@ -47,7 +47,9 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
     : "--start has no {id}, so this fault is tested only if you list it in --only-faults";
 }
 
-/** Chooses a row's runners. The choice never depends on the other rows, so naming another fault cannot weaken this one. */
+/**
+ * Chooses a row's runners. The choice never depends on the other rows, so naming another fault cannot weaken this one.
+ */
 function planSituation(values: Options, fault: DefaultFaultName): PlannedSituation | [] {
   const [isStepped, isTimed] = [canRun(fault, "stepped"), canRun(fault, "timed")];
   const isNamed = values.onlyFaults.includes(fault);
@@ -56,7 +58,8 @@ function planSituation(values: Options, fault: DefaultFaultName): PlannedSituati
   const obstacle = isStepped && explainUnstepped(values, fault);
   if (obstacle && isNamed && !isTimed)
     throw invalidOptionsError(`--only-faults ${fault}: ${obstacle}. Change these options, or choose another fault.`);
-  // The timed trials take minutes. They run if the user has a check for them, names them, or has no job that can be stepped.
+  // The timed trials take minutes. They run if the user has a check for them, names them, or has no job that can be
+  // stepped.
   const isWanted =
     hasOwnCheck(values) || (isNamed && !isStepped) || explainUnstepped(values, "worker-kill") !== undefined;
   const runs = [

@@ -1,8 +1,11 @@
-// The table of situations: everything that the test of jobs does to a program. The plan, `--dry-run`, `--only-faults`, the titles of
-// findings, the report and the reference all come from it. Its keys are the names of the default faults.
+// The table of situations: everything that the test of jobs does to a program. The plan, `--dry-run`, `--only-faults`,
+// the titles of findings, the report and the reference all come from it. Its keys are the names of the default faults.
 import { COMMAND_FAULTS, type CommandFaultName, SEARCH_FAULTS } from "../contracts/search-faults.ts";
 
-/** `stepped` puts one job through a situation step by step, and compares it with control runs. `timed` injects a fault while many jobs run. */
+/**
+ * `stepped` puts one job through a situation step by step, and compares it with control runs. `timed` injects a fault
+ * while many jobs run.
+ */
 export type Runner = "stepped" | "timed";
 
 export interface Situation {
@@ -15,7 +18,10 @@ export interface Situation {
   /** True if `--virtual` tests the situation, with the search's fault of the same name. */
   isSimulated?: true;
   isRedisOnly?: true;
-  /** True if only some production setups have the situation. Unless the user names it, harm in it is UNKNOWN, and simulations skip it. */
+  /**
+   * True if only some production setups have the situation. Unless the user names it, harm in it is UNKNOWN, and
+   * simulations skip it.
+   */
   isRare?: true;
 }
 

@@ -27,7 +27,10 @@ import { collectRoundMeasurements } from "./result/round-facts.ts";
 import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
 import { listUnsettledWarnings } from "./unsettled-warnings.ts";
 
-/** A lock run's metadata, such as its id, command line and environment, which cannot be derived from its plan or recorded events. */
+/**
+ * A lock run's metadata, such as its id, command line and environment, which cannot be derived from its plan or
+ * recorded events.
+ */
 export interface LockRunMeta
   extends Pick<LockResult, "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment"> {
   /** The file name of the plan in the run folder, and the hash of its text. */
@@ -91,7 +94,9 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   };
 }
 
-/** Checks a lock run's main rounds and each extra failure test (trial) under their own settings, and merges the results. */
+/**
+ * Checks a lock run's main rounds and each extra failure test (trial) under their own settings, and merges the results.
+ */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
   { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
@@ -100,8 +105,8 @@ export function judgeRun(
   const trials = judgeFailureTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
-  // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no unnecessary
-  // faults.
+  // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no
+  // unnecessary faults.
   const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
   const real = mergeFindingLists([...simplestFirst, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
@@ -144,7 +149,8 @@ export function judgeRun(
 }
 
 /**
- * Builds a lock run's stored result, without side effects. Its metrics cover only the main rounds, and not the extra failure tests.
+ * Builds a lock run's stored result, without side effects. Its metrics cover only the main rounds, and not the extra
+ * failure tests.
  * @param outcome the check results; empty if the checks have not run yet
  */
 export function assembleLockResult(
@@ -233,8 +239,8 @@ function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
 }
 
 /**
- * Counts the duplicate jobs that the "already done?" check prevented, and those that each lock prevented beyond it, by comparison
- * with the no-lock baselines.
+ * Counts the duplicate jobs that the "already done?" check prevented, and those that each lock prevented beyond it, by
+ * comparison with the no-lock baselines.
  */
 function preventedDuplicates(arms: readonly ArmResult[], plan: LockPlan): LockResult["removed"] {
   const duplicated = (accept: (arm: PlannedArm) => boolean) => {

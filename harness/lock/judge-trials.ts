@@ -17,12 +17,15 @@ interface JudgedTrial extends LockCheckResults {
   result: TrialResult;
 }
 
-/** The empty scenario for replaying a simulated defect on real processes. The replay needs nothing to occur except its faults. */
+/**
+ * The empty scenario for replaying a simulated defect on real processes. The replay needs nothing to occur except its
+ * faults.
+ */
 const SCENARIO_OF_DEFECT = { reach: [], summary: "" };
 
 /**
- * Checks each extra failure test (trial) that ran. A retried test is inconclusive only if all attempts were, and then only the last
- * reports it.
+ * Checks each extra failure test (trial) that ran. A retried test is inconclusive only if all attempts were, and then
+ * only the last reports it.
  */
 export function judgeFailureTrials(
   trials: readonly PlannedTrial[],
@@ -48,7 +51,10 @@ export function judgeFailureTrials(
 export const isSameFailureTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
   one.scenario === other.scenario && one.plan.arms[0]?.name === other.plan.arms[0]?.name;
 
-/** Checks one extra failure test: either a built-in scenario, or a replay on real processes of a defect found in simulation. */
+/**
+ * Checks one extra failure test: either a built-in scenario, or a replay on real processes of a defect found in
+ * simulation.
+ */
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   armRound: ArmRound,
@@ -65,8 +71,8 @@ function judgeTrial(
     { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
   );
   const { findings, limits } = judgement;
-  // Ignore unfinished jobs. In this test they only set up the failure case, and a lock that polls or has a long TTL may not finish
-  // them in time.
+  // Ignore unfinished jobs. In this test they only set up the failure case, and a lock that polls or has a long TTL may
+  // not finish them in time.
   const unfinished = jobsChecker.doubts!(analyzeLockRound(armRound, plan));
   const doubts = judgement.doubts.filter(({ message }) => !unfinished.includes(message));
   const round = analyzeLockRound(armRound, plan);
@@ -119,8 +125,8 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
 }
 
 /**
- * Selects the recorded rounds that a plan's verdict is based on. Excludes those of other plans, and the comparison runs without an
- * "already done?" check.
+ * Selects the recorded rounds that a plan's verdict is based on. Excludes those of other plans, and the comparison runs
+ * without an "already done?" check.
  */
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
   const unjudged = planArmsWithoutDoneCheck(plan).map(({ name }) => name);

@@ -28,8 +28,8 @@ export interface LockCheckResults {
   /** True if the lock failed in any way, even one that no lock can prevent. Redeliveries do not count. */
   broke: boolean;
   /**
-   * The reasons why properties are inconclusive. `properties` already reflects them. They are also returned so that they still apply
-   * after merging with rounds in which those properties passed.
+   * The reasons why properties are inconclusive. `properties` already reflects them. They are also returned so that
+   * they still apply after merging with rounds in which those properties passed.
    */
   doubts: InconclusiveReason[];
   /** A sentence for each check that threw. */
@@ -49,8 +49,8 @@ export interface JudgeOptions extends ClassifyAnomalyOptions {
 }
 
 /**
- * Runs all correctness checks on a lock's recorded events. Every kind of lock run uses this function, so the same plan and events
- * always get the same verdict.
+ * Runs all correctness checks on a lock's recorded events. Every kind of lock run uses this function, so the same plan
+ * and events always get the same verdict.
  */
 export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockCheckResults {
   const { plan, armRounds } = run;
@@ -133,8 +133,8 @@ function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]
 }
 
 /**
- * Marks each lock property as passed or not tested, by whether the run exercised it. Violations are applied later. A single-scenario
- * test omits the properties that it does not exercise.
+ * Marks each lock property as passed or not tested, by whether the run exercised it. Violations are applied later. A
+ * single-scenario test omits the properties that it does not exercise.
  */
 function tableOf(
   rounds: readonly LockRound[],
@@ -172,8 +172,8 @@ function weighRounds(arm: string, rounds: readonly LockRound[], checker: LockPro
 }
 
 /**
- * True if an untested property is merely irrelevant to a failure scenario, and can be omitted. It must stay, and make the verdict
- * UNKNOWN, if it lacks any successful acquire or the lock's keys were not traced.
+ * True if an untested property is merely irrelevant to a failure scenario, and can be omitted. It must stay, and make
+ * the verdict UNKNOWN, if it lacks any successful acquire or the lock's keys were not traced.
  */
 function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: LockPropertyChecker): boolean {
   if (row.state !== "not tested") return false;

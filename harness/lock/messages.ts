@@ -5,7 +5,9 @@ import { StorageError } from "../core/storage-error.ts";
 
 /** A worker's startup configuration: the plan, its identity and its server addresses. */
 export interface WorkerAssignment {
-  /** The run's settings, without the planned jobs and faults, which can be large. A worker gets its jobs from the queue. */
+  /**
+   * The run's settings, without the planned jobs and faults, which can be large. A worker gets its jobs from the queue.
+   */
   plan: Omit<LockPlan, "rounds" | "trials">;
   /** The lock or baseline that the worker runs. */
   arm: PlannedArm;
@@ -28,8 +30,8 @@ export interface WorkerAssignment {
   /** How the worker marks its connections, so that the fault proxy knows whose they are. */
   mark?: ProxyClientIdentity;
   /**
-   * The configuration of a second job handler in the same process, which skips the "already done?" check for comparison. It uses the
-   * same lock, with its own queue and logs.
+   * The configuration of a second job handler in the same process, which skips the "already done?" check for
+   * comparison. It uses the same lock, with its own queue and logs.
    */
   plainHandler?: WorkerAssignment | undefined;
   /** Set in a long run, whose workers keep their process and modules from round to round, and perhaps their lock. */
@@ -66,7 +68,10 @@ export function exitOnJournalError(error: unknown): never {
   process.exit(CANNOT_RECORD_CODE);
 }
 
-/** Builds the exit status for a remote worker whose journal cannot be written, to match a local worker's `exitOnJournalError`. */
+/**
+ * Builds the exit status for a remote worker whose journal cannot be written, to match a local worker's
+ * `exitOnJournalError`.
+ */
 export function journalErrorExitStatus(error: unknown): WorkerExit {
   return { code: CANNOT_RECORD_CODE, signal: undefined, stderr: `${CANNOT_RECORD}${messageOf(error)}` };
 }
@@ -82,8 +87,8 @@ export function parseJournalWriteError({ code, stderr }: WorkerExit): StorageErr
 const FROM_OUTSIDE = new Set(["SIGKILL", "SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT"]);
 
 /**
- * The error for a worker that neither a fault nor the lock's own code ended: a person or the system killed it, or it ran out of
- * memory. This is no failure of the lock, and the run cannot go on as planned.
+ * The error for a worker that neither a fault nor the lock's own code ended: a person or the system killed it, or it
+ * ran out of memory. This is no failure of the lock, and the run cannot go on as planned.
  */
 export function externalKillError(worker: number, { signal, stderr }: WorkerExit): UnavailableError | undefined {
   if (/heap out of memory/.test(stderr)) {

@@ -388,7 +388,9 @@ const shortestRoundMs = 200;
 export const hasHotKeys = ({ rate, keys }: Pick<LockOptionValues, "rate" | "keys">): boolean =>
   rate === "max" && keys !== "per-job";
 
-/** The minimum number of lock holds per round. With fewer, a single hold changes the round's metrics by more than 10%. */
+/**
+ * The minimum number of lock holds per round. With fewer, a single hold changes the round's metrics by more than 10%.
+ */
 const HOLDS_A_ROUND = 10;
 
 /** Options without a meaning where servers, network and workers are simulated. */
@@ -537,8 +539,8 @@ const rules: readonly Rule[] = [
 type Defaults = Partial<Record<keyof LockOptionValues, string>>;
 
 /**
- * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs at equal intervals leave the lock
- * as the only source of variation.
+ * The option defaults for `--sweep`, in command-line syntax. In a sweep of the load, short jobs at equal intervals
+ * leave the lock as the only source of variation.
  */
 export function chooseSweepDefaults({ sweep, virtual, queue }: LockOptionValues, origins: Origins): Defaults {
   if (sweep?.of === "ttl") {

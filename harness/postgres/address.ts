@@ -8,7 +8,9 @@ export const POSTGRES_PORT = 5432;
 
 export const socketIn = (folder: string): string => `${folder}/.s.PGSQL.${POSTGRES_PORT}`;
 
-/** The default scheme of DATABASE_URL. Most clients also accept `postgres`, but SQLAlchemy has refused that since 1.4. */
+/**
+ * The default scheme of DATABASE_URL. Most clients also accept `postgres`, but SQLAlchemy has refused that since 1.4.
+ */
 export const DEFAULT_URL_SCHEME = "postgresql";
 
 export function makeEnvironment(
@@ -28,7 +30,7 @@ export function makeEnvironment(
 }
 
 /**
- * The PostgreSQL environment variables of a simulation and its processes. The URL scheme is `postgres` rather than the default, so
- * that stored schedules still replay.
+ * The PostgreSQL environment variables of a simulation and its processes. The URL scheme is `postgres` rather than the
+ * default, so that stored schedules still replay.
  */
 export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres", "postgres");

@@ -17,7 +17,9 @@ import {
 } from "./protocol.ts";
 import { real } from "./real.ts";
 
-/** A statement's timeout in real time. It is below the 30 s after which the watchdog ends an idle simulation process. */
+/**
+ * A statement's timeout in real time. It is below the 30 s after which the watchdog ends an idle simulation process.
+ */
 export const STATEMENT_TIMEOUT_MS = 25_000;
 
 /** The CPU time of all PostgreSQL backends that this process has used. */
@@ -139,7 +141,10 @@ export class Backend {
     return reply.filter((message) => readType(message) === "D").map((message) => readValues(message));
   }
 
-  /** Closes the connection, and waits for the server to close its end, which it does after rolling back and releasing its locks. */
+  /**
+   * Closes the connection, and waits for the server to close its end, which it does after rolling back and releasing
+   * its locks.
+   */
   async close(): Promise<void> {
     backendCpu.remove(this.pid);
     if (this.isClosed) return;

@@ -14,8 +14,8 @@ import {
 } from "./protocol.ts";
 
 /**
- * The messages that a client sends before it waits for a reply. A batch ends with Query, FunctionCall, Sync, Flush, Terminate, or the
- * end of a COPY.
+ * The messages that a client sends before it waits for a reply. A batch ends with Query, FunctionCall, Sync, Flush,
+ * Terminate, or the end of a COPY.
  */
 export interface Batch {
   messages: Buffer[];
@@ -26,7 +26,10 @@ export interface Batch {
   bind?: Buffer | undefined;
   /** The type OIDs that the client declared for the bound parameters. */
   parameterTypes?: readonly number[] | undefined;
-  /** How many rows the statement wrote, once its reply has arrived. With pipelining, this may be the count of an earlier statement. */
+  /**
+   * How many rows the statement wrote, once its reply has arrived. With pipelining, this may be the count of an earlier
+   * statement.
+   */
   rowCount?: number | undefined;
 }
 
@@ -111,9 +114,12 @@ export class ReplySplitter {
   private isWaiting = false;
 
   /**
-   * @param unasked receives messages that answer no batch: notifications, and the error with which the server ends an idle connection
-   * @param options.keepsReplies if false, only the reply to the login is buffered, so that other replies may have any size
-   * @param options.onMessage receives each message of a reply. If replies are not buffered, it may be truncated after `headBytes`
+   * @param unasked receives messages that answer no batch: notifications, and the error with which the server ends an
+   * idle connection
+   * @param options.keepsReplies if false, only the reply to the login is buffered, so that other replies may have any
+   * size
+   * @param options.onMessage receives each message of a reply. If replies are not buffered, it may be truncated after
+   * `headBytes`
    */
   constructor(
     unasked: (message: Buffer) => void,

@@ -1,23 +1,28 @@
-// Checkpoints for a database that the user's tests also modify. Their fixtures may disable triggers, drop tables or empty whole
-// schemas, and the row journal tracks all of that. An independent digest of each table detects any change that the journal missed.
+// Checkpoints for a database that the user's tests also modify. Their fixtures may disable triggers, drop tables or
+// empty whole schemas, and the row journal tracks all of that. An independent digest of each table detects any change
+// that the journal missed.
 import { beginJournal, FIXED_FORMATS, LARGE_TABLE_ROWS, TABLE_NAME, USER_TABLES } from "./journal.ts";
 
-/** The row journal lives in `information_schema`, because test fixtures that empty or drop all tables have to skip that schema. */
+/**
+ * The row journal lives in `information_schema`, because test fixtures that empty or drop all tables have to skip that
+ * schema.
+ */
 export const JOURNAL_PREFIX = "information_schema.holdfast_";
 
 /** The digest of a table with more than `LARGE_TABLE_ROWS` rows is only a row count, capped at this value. */
 const MAX_COUNTED_ROWS = 100_000;
 
 /**
- * A subquery for the row journal's entries: those since the current checkpoint, and those stored with it or an earlier one. Once a
- * table's initial rows have been copied to checkpoint 0, its entries add up to its current rows.
+ * A subquery for the row journal's entries: those since the current checkpoint, and those stored with it or an earlier
+ * one. Once a table's initial rows have been copied to checkpoint 0, its entries add up to its current rows.
  */
 const ENTRIES = `(select * from ${JOURNAL_PREFIX}journal union all
   select t, sign, row_text, row_json from ${JOURNAL_PREFIX}checkpoints where number <= (select number from ${JOURNAL_PREFIX}present))`;
 
 /**
- * SQL that records a dropped table's rows as deleted in the row journal. DROP fires no row trigger, and an event trigger learns the
- * table's name only after the rows are gone. The first DROP therefore copies every table's initial rows into the journal.
+ * SQL that records a dropped table's rows as deleted in the row journal. DROP fires no row trigger, and an event
+ * trigger learns the table's name only after the rows are gone. The first DROP therefore copies every table's initial
+ * rows into the journal.
  */
 const FOLLOW_DROPS = `
 create table ${JOURNAL_PREFIX}copied (t text primary key);
@@ -38,7 +43,9 @@ create event trigger holdfast_before_drop on ddl_command_start when tag in ('DRO
 create event trigger holdfast_after_drop on sql_drop when tag in ('DROP TABLE', 'DROP SCHEMA', 'DROP OWNED')
   execute function ${JOURNAL_PREFIX}after_drop();`;
 
-/** Adds the journal's two triggers to each new table, and restores them after `DISABLE TRIGGER ALL` or `DROP TRIGGER`. */
+/**
+ * Adds the journal's two triggers to each new table, and restores them after `DISABLE TRIGGER ALL` or `DROP TRIGGER`.
+ */
 const KEEP_TRIGGERS = `
 create function ${JOURNAL_PREFIX}keep_triggers() returns event_trigger security definer language plpgsql as $$ declare r record; begin
   if tg_tag <> 'ALTER TABLE' then perform ${JOURNAL_PREFIX}watch_tables(0, tg_tag <> 'DROP TRIGGER'); end if;
@@ -51,8 +58,9 @@ create event trigger holdfast_triggers on ddl_command_end
   execute function ${JOURNAL_PREFIX}keep_triggers();`;
 
 /**
- * Defines the function that digests each table. It is STABLE, so it sees its caller's snapshot. Trailing nulls are ignored, so adding
- * a column does not change a digest. It does not wait for a locked table, because a test may hold that lock while awaiting a response.
+ * Defines the function that digests each table. It is STABLE, so it sees its caller's snapshot. Trailing nulls are
+ * ignored, so adding a column does not change a digest. It does not wait for a locked table, because a test may hold
+ * that lock while awaiting a response.
  */
 const DIGEST = `
 create function ${JOURNAL_PREFIX}digest(skips_changed boolean) returns json stable language plpgsql ${FIXED_FORMATS} set lock_timeout = '50ms' as $$
@@ -85,14 +93,14 @@ alter event trigger holdfast_after_drop enable always;
 alter event trigger holdfast_triggers enable always;`;
 
 /**
- * A digest of each table's rows, by table name. A digest is null if its table was written after the last checkpoint was restored, for
- * example by a background timer.
+ * A digest of each table's rows, by table name. A digest is null if its table was written after the last checkpoint was
+ * restored, for example by a background timer.
  */
 export type Digest = Readonly<Record<string, string | null>>;
 
 /**
- * SQL that creates checkpoint $1, whose number must exceed all earlier ones. It returns a `digest` of each table's rows, or null if a
- * table was locked or has just been dropped.
+ * SQL that creates checkpoint $1, whose number must exceed all earlier ones. It returns a `digest` of each table's
+ * rows, or null if a table was locked or has just been dropped.
  */
 export const MAKE_CHECKPOINT = `with entries as (delete from ${JOURNAL_PREFIX}journal returning *),
   moved as (insert into ${JOURNAL_PREFIX}checkpoints select *, $1 from entries), noted as (update ${JOURNAL_PREFIX}present set number = $1)
@@ -104,7 +112,10 @@ export const RESTORE_CHECKPOINT = `with noted as (update ${JOURNAL_PREFIX}presen
 
 export const READ_DIGEST = `select ${JOURNAL_PREFIX}digest(true) as digest`;
 
-/** SQL that advances each sequence past its column's highest id. Tests may have reset a sequence below the ids of the restored rows. */
+/**
+ * SQL that advances each sequence past its column's highest id. Tests may have reset a sequence below the ids of the
+ * restored rows.
+ */
 export const RAISE_SEQUENCES = `do $$ declare r record; begin
   for r in select objid::regclass s, refobjid::regclass t, attname from pg_depend join pg_sequence on seqrelid = objid
     join pg_attribute on (attrelid, attnum) = (refobjid, refobjsubid)
@@ -117,7 +128,9 @@ end $$`;
 
 const EMPTY = "0";
 
-/** Lists the tables that are missing or differ from a checkpoint. A table created after the checkpoint must be empty. */
+/**
+ * Lists the tables that are missing or differ from a checkpoint. A table created after the checkpoint must be empty.
+ */
 export const findUnequalTables = (wanted: Digest, present: Digest): string[] =>
   Object.keys({ ...wanted, ...present }).filter(
     (name) => present[name] !== null && present[name] !== (wanted[name] ?? EMPTY),

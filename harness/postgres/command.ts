@@ -28,7 +28,10 @@ function findProject(file: string): string {
 export interface CommandOptions {
   /** The path of the simulation file. */
   file: string;
-  /** The setup command's working directory. Defaults to the nearest folder with a package.json, searching upwards from `file`. */
+  /**
+   * The setup command's working directory. Defaults to the nearest folder with a package.json, searching upwards from
+   * `file`.
+   */
   cwd?: string | undefined;
   /** The variables that the setup command inherits. Default: those of this process. */
   environment?: NodeJS.ProcessEnv | undefined;
@@ -57,8 +60,8 @@ function fillPlaceholders(given: Readonly<Record<string, string>>, places: objec
 const KEPT_CHARACTERS = 2_000;
 
 /**
- * Runs the user's setup command as a real process. Its PostgreSQL environment variables point to a temporary, password-protected port
- * of the private server.
+ * Runs the user's setup command as a real process. Its PostgreSQL environment variables point to a temporary,
+ * password-protected port of the private server.
  */
 export async function runSetupCommand(command: string, options: CommandOptions): Promise<void> {
   const { file, folder, supervisor, rewrite, environment = process.env, given = {} } = options;

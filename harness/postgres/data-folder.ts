@@ -28,7 +28,9 @@ export interface ServerVariant {
   settings: readonly string[];
   /** SQL that runs in the template databases, so that it applies to every database. */
   templateSql: string;
-  /** The name of an empty file to create in the data folder. A simulation later writes the virtual time into this file. */
+  /**
+   * The name of an empty file to create in the data folder. A simulation later writes the virtual time into this file.
+   */
   emptyFile: string;
 }
 
@@ -40,8 +42,8 @@ async function run(file: string, args: readonly string[], options: CommandOption
 }
 
 /**
- * Chooses the user and the binaries with which to run PostgreSQL, which refuses to run as root. Under root, the server runs as
- * `nobody`, from a copy of the binaries if that user cannot read the originals.
+ * Chooses the user and the binaries with which to run PostgreSQL, which refuses to run as root. Under root, the server
+ * runs as `nobody`, from a copy of the binaries if that user cannot read the originals.
  */
 export async function preparePostgresRuntime(
   found: PostgresInstallation,
@@ -68,7 +70,9 @@ export async function preparePostgresRuntime(
   return at((path) => join(folder, relative(found.root, path)), user);
 }
 
-/** `initdb` refuses a uid without a name, as under `docker run --user`. If nss_wrapper is installed, it supplies one. */
+/**
+ * `initdb` refuses a uid without a name, as under `docker run --user`. If nss_wrapper is installed, it supplies one.
+ */
 function withUserName(programs: PostgresRuntime): PostgresRuntime {
   if (process.platform !== "linux" || tryOr(() => userInfo().username, "")) return programs;
   const passwd = join(makeSupervisedTempFolder(programs.supervisor), "passwd");
@@ -93,8 +97,8 @@ export function makeServerFolder({ user }: PostgresRuntime, supervisor: Supervis
 
 const INITDB = `-U ${SUPERUSER} -A trust -E UTF8 --locale=C --no-sync --wal-segsize=1`.split(" ");
 /**
- * `initdb` options for English collation, which most servers use, without depending on the system's locales. Needs PostgreSQL 15 with
- * ICU.
+ * `initdb` options for English collation, which most servers use, without depending on the system's locales. Needs
+ * PostgreSQL 15 with ICU.
  */
 const ENGLISH = ["--locale-provider=icu", "--icu-locale=en-US"];
 

@@ -6,7 +6,10 @@ import type { Batch } from "./batches.ts";
 import { ERRORS } from "./errors.ts";
 import { asksForEncryption, encode, encodeError, type SqlError } from "./protocol.ts";
 
-/** The fault that restarts PostgreSQL. It is not in the fault registry, because it exists only in runs that use PostgreSQL. */
+/**
+ * The fault that restarts PostgreSQL. It is not in the fault registry, because it exists only in runs that use
+ * PostgreSQL.
+ */
 export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",
@@ -46,16 +49,16 @@ export const refuseLogin = (client: ByteConnection): ByteConnection => ({
 const isCommit = (kind: string): boolean => kind === "COMMIT" || kind === "END";
 
 /**
- * Whether a timeout or a serialization failure can be injected into a batch of messages. The batch must be a COMMIT, or a statement
- * whose `kind` names a table, as `UPDATE accounts #3fa2` does. A batch that ends with Flush is excluded, because it reads from a
- * cursor, and a failing Query cannot replace it.
+ * Whether a timeout or a serialization failure can be injected into a batch of messages. The batch must be a COMMIT, or
+ * a statement whose `kind` names a table, as `UPDATE accounts #3fa2` does. A batch that ends with Flush is excluded,
+ * because it reads from a cursor, and a failing Query cannot replace it.
  */
 export const canFail = (kind: string, { type }: Batch): boolean =>
   (type === "Q" || type === "S") && (isCommit(kind) || /^\w+ \S+ #/.test(kind));
 
 /**
- * Builds the query that replaces a statement to make it fail. PostgreSQL raises the error itself, so the transaction is really
- * aborted, or rolled back if the statement was its COMMIT.
+ * Builds the query that replaces a statement to make it fail. PostgreSQL raises the error itself, so the transaction is
+ * really aborted, or rolled back if the statement was its COMMIT.
  */
 export function makeFailingQuery(kind: string, { code, text }: SqlError): Buffer {
   const raise = `DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '${code}', MESSAGE = '${text}'; END $$`;
@@ -108,7 +111,10 @@ export function keepFittingTargets(
   return { ...plan, specs };
 }
 
-/** Limits a Redis-only fault that targets a client to that client's Redis links. Otherwise it would hit its PostgreSQL link too. */
+/**
+ * Limits a Redis-only fault that targets a client to that client's Redis links. Otherwise it would hit its PostgreSQL
+ * link too.
+ */
 export function restrictToRedisLinks(fault: PlannedFault, redisNodes: readonly string[]): PlannedFault {
   if (!SPEAK_RESP.has(fault.name)) return fault;
   const toLinks = (target: string) => (target.includes("node:") ? target : redisNodes.map((to) => `${target}-${to}`));

@@ -19,7 +19,9 @@ export interface PostgresInstallation {
   version: string;
   /** The folder of `postgres` and `initdb`. */
   bin: string;
-  /** The installation's prefix. Its `bin`, `lib`, `share` and `usr` folders hold everything but the system's libraries. */
+  /**
+   * The installation's prefix. Its `bin`, `lib`, `share` and `usr` folders hold everything but the system's libraries.
+   */
   root: string;
   libraries: string[];
 }
@@ -36,8 +38,8 @@ export interface FindPostgresOptions {
 }
 
 /**
- * Finds PostgreSQL's binaries. It tries HARNESS_POSTGRES_BIN, PATH, Debian's folder and a cached download, and then downloads them on
- * Debian and Ubuntu.
+ * Finds PostgreSQL's binaries. It tries HARNESS_POSTGRES_BIN, PATH, Debian's folder and a cached download, and then
+ * downloads them on Debian and Ubuntu.
  *
  * @throws UsageError if HARNESS_POSTGRES_BIN has no usable binaries
  * @throws UnavailableError with installation advice if none are found

@@ -24,7 +24,9 @@ export interface GatewayOptions extends Omit<PlainOptions, "password"> {
   scheme?: string | undefined;
 }
 
-/** A password-protected TCP port through which real processes reach the private PostgreSQL server, with or without TLS. */
+/**
+ * A password-protected TCP port through which real processes reach the private PostgreSQL server, with or without TLS.
+ */
 export interface Gateway {
   /** This process's environment, with its PostgreSQL variables pointing to the gateway. */
   environment: NodeJS.ProcessEnv;
@@ -110,8 +112,8 @@ function serve(socket: net.Socket, accept: ConnectionAcceptor): ReturnType<Conne
 }
 
 /**
- * Writes the gateway's certificate to a file, and returns the variables that make Node and libpq trust it. Node reads only one extra
- * file, so the user's certificates are appended.
+ * Writes the gateway's certificate to a file, and returns the variables that make Node and libpq trust it. Node reads
+ * only one extra file, so the user's certificates are appended.
  */
 function storeCertificate(
   certificate: string,

@@ -1,6 +1,8 @@
-// Pauses an autocommit statement between its writes and its commit. The client gets the same reply as without the pause.
+// Pauses an autocommit statement between its writes and its commit. The client gets the same reply as without the
+// pause.
 //
-// In the extended protocol, the Sync message commits, so only that is delayed. A simple Query is wrapped in a hidden BEGIN and COMMIT.
+// In the extended protocol, the Sync message commits, so only that is delayed. A simple Query is wrapped in a hidden
+// BEGIN and COMMIT.
 import type { Batch } from "./batches.ts";
 import { CLIENT, encode, Framer, isReady, readField, readType, SERVER } from "./protocol.ts";
 import { COMMENT, QUOTED_NAME, STRING } from "./sql-text.ts";
@@ -12,10 +14,13 @@ const NOT_CODE = new RegExp(`${COMMENT}|${QUOTED_NAME}|${STRING}`, "g");
 const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transaction|copy)\b/i;
 const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
 /**
- * How many characters of a statement are scanned for transaction keywords. Megabytes of SQL would overflow the regex engine's stack.
+ * How many characters of a statement are scanned for transaction keywords. Megabytes of SQL would overflow the regex
+ * engine's stack.
  */
 const MAX_READ_TEXT = 100_000;
-/** The SQLSTATE codes of statements that cannot run inside a transaction, such as VACUUM or a procedure that commits. */
+/**
+ * The SQLSTATE codes of statements that cannot run inside a transaction, such as VACUUM or a procedure that commits.
+ */
 const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
 const READY_BYTES = 6;
 
@@ -48,8 +53,8 @@ export class TransactionStatus {
 }
 
 /**
- * Returns whether a batch of messages that was sent outside a transaction can be paused before it commits. Returns undefined if the
- * batch commits nothing.
+ * Returns whether a batch of messages that was sent outside a transaction can be paused before it commits. Returns
+ * undefined if the batch commits nothing.
  */
 export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
   if (sql === undefined) return undefined;
@@ -71,7 +76,8 @@ export class HeldCommit {
   private readonly ends: HeldCommitEnds;
   private readonly framer = new Framer("server");
   /**
-   * The server's replies, one per request. A paused simple Query has three: to the hidden BEGIN, the statement and the hidden COMMIT.
+   * The server's replies, one per request. A paused simple Query has three: to the hidden BEGIN, the statement and the
+   * hidden COMMIT.
    */
   private readonly replies: Buffer[][] = [[]];
   private batch: Batch | undefined;
@@ -132,8 +138,8 @@ export class HeldCommit {
       this.ends.toServer(Buffer.concat(this.batch!.messages));
       return void this.ends.onEnd(Buffer.concat(later));
     }
-    // PostgreSQL commits a simple Query before sending its last command tag. If the commit fails, its error therefore replaces that
-    // tag.
+    // PostgreSQL commits a simple Query before sending its last command tag. If the commit fails, its error therefore
+    // replaces that tag.
     const lostTag = commit.some(isError) ? statement.findLast(isTag) : undefined;
     const own = statement.filter((message) => message !== lostTag && !isReady(message));
     this.ends.onEnd(Buffer.concat([...own, ...commit.filter((message) => !isTag(message)), ...later]));

@@ -1,8 +1,9 @@
-// A journal of changed rows, maintained by triggers. Reading and undoing changes then costs time in proportion to the change, not to
-// the tables' size. Each entry adds or removes one row, so the order of concurrent transactions does not matter.
+// A journal of changed rows, maintained by triggers. Reading and undoing changes then costs time in proportion to the
+// change, not to the tables' size. Each entry adds or removes one row, so the order of concurrent transactions does not
+// matter.
 //
-// A checkpoint moves the committed entries to a second table, under its number. Entries refer to tables by name, so they still apply
-// after a table is dropped and recreated.
+// A checkpoint moves the committed entries to a second table, under its number. Entries refer to tables by name, so
+// they still apply after a table is dropped and recreated.
 //
 // The parameter `own` is the name prefix of the journal's tables and functions.
 
@@ -32,8 +33,8 @@ begin
 end $$;`;
 
 /**
- * Defines the function that adds the journal's triggers to tables. They fire even under `session_replication_role = replica`. With
- * `are_new`, existing rows are journalled as inserted.
+ * Defines the function that adds the journal's triggers to tables. They fire even under
+ * `session_replication_role = replica`. With `are_new`, existing rows are journalled as inserted.
  */
 const watchTables = (own: string): string => `
 create function ${own}watch_tables(least_rows int, are_new boolean) returns void security definer language plpgsql ${FIXED_FORMATS} as $$
@@ -54,8 +55,8 @@ begin
 end $$;`;
 
 /**
- * Defines the function that applies journal entries to a table. It parses each row's exact text form, or its JSON if the table's
- * columns have changed.
+ * Defines the function that applies journal entries to a table. It parses each row's exact text form, or its JSON if
+ * the table's columns have changed.
  */
 const applyChanges = (own: string): string => `
 create function ${own}apply_changes(t regclass, texts text[], jsons text[], counts bigint[]) returns void language plpgsql as $$
@@ -83,9 +84,9 @@ begin
 end $$;`;
 
 /**
- * Defines the function that restores a checkpoint, without firing triggers or checking foreign keys. Sequences are not reset, because
- * a reused id could hit a stale entry in the service's cache. If its argument `goes_on` is true, the function skips the tables whose
- * old rows no longer match their schema, and returns their names.
+ * Defines the function that restores a checkpoint, without firing triggers or checking foreign keys. Sequences are not
+ * reset, because a reused id could hit a stale entry in the service's cache. If its argument `goes_on` is true, the
+ * function skips the tables whose old rows no longer match their schema, and returns their names.
  */
 const restore = (own: string): string => `
 create function ${own}restore(present int, wanted int, goes_on boolean = false) returns text[] language plpgsql ${FIXED_FORMATS}
@@ -121,12 +122,15 @@ ${noteChange(own)} ${watchTables(own)} ${applyChanges(own)} ${restore(own)}
 select ${own}watch_tables(${leastRows}, false);`;
 
 /**
- * SQL that lists the rows added (`n` > 0) or removed (`n` < 0) since the checkpoint, as JSON. A partition's rows are listed under its
- * parent table.
+ * SQL that lists the rows added (`n` > 0) or removed (`n` < 0) since the checkpoint, as JSON. A partition's rows are
+ * listed under its parent table.
  */
 export const readChanges = (own = IN_OWN_SCHEMA): string => `
 select coalesce(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, t) as name, row_json as row, sum(sign)::int as n
   from ${own}journal group by t, row_json having sum(sign) <> 0 order by 1, row_json`;
 
-/** The size from which a simulation journals a table. Smaller tables are copied and refilled, which also reproduces their row order. */
+/**
+ * The size from which a simulation journals a table. Smaller tables are copied and refilled, which also reproduces
+ * their row order.
+ */
 export const LARGE_TABLE_ROWS = 1_000;

@@ -1,7 +1,10 @@
 // Queries with which a separate connection inspects the locks of other PostgreSQL backends.
 import type { Backend } from "./backend.ts";
 
-/** Whether a backend is asleep waiting for a lock. It then holds none of PostgreSQL's internal locks, so it is safe to suspend. */
+/**
+ * Whether a backend is asleep waiting for a lock. It then holds none of PostgreSQL's internal locks, so it is safe to
+ * suspend.
+ */
 export async function isWaiting(observer: Backend, pid: number): Promise<boolean> {
   const [row] = await observer.query(
     `select case when pg_blocking_pids(${pid}) <> '{}' then (select wait_event_type from pg_stat_get_activity(${pid})) end`,

@@ -7,12 +7,15 @@ import { quoteName, quoteString } from "./sql-text.ts";
 export const TEMPLATE_COPY_PREFIX = "holdfast_kept_";
 
 /**
- * Marks a role that Holdfast created because a client logged in with an unknown user name. The row-level security check still treats
- * such a role as missing from the user's setup.
+ * Marks a role that Holdfast created because a client logged in with an unknown user name. The row-level security check
+ * still treats such a role as missing from the user's setup.
  */
 const IMPLICIT_ROLE = "created by Holdfast for a login";
 
-/** Creates a superuser role for an unknown login, so that SQL can name it. Resolves with false if PostgreSQL reserves the name. */
+/**
+ * Creates a superuser role for an unknown login, so that SQL can name it. Resolves with false if PostgreSQL reserves
+ * the name.
+ */
 export function createImplicitRole(admin: Backend, name: string): Promise<boolean> {
   const role = quoteName(name);
   const body = `begin create role ${role} superuser login; comment on role ${role} is '${IMPLICIT_ROLE}'; exception when duplicate_object then end`;
@@ -26,7 +29,9 @@ export function createImplicitRole(admin: Backend, name: string): Promise<boolea
 export interface DatabasesAndRoles {
   databases: string[];
   roles: string[];
-  /** The settings from ALTER DATABASE and ALTER ROLE, the most specific last. A null database or role means all of them. */
+  /**
+   * The settings from ALTER DATABASE and ALTER ROLE, the most specific last. A null database or role means all of them.
+   */
   settings: { database: string | null; role: string | null; values: string[] }[];
 }
 
@@ -49,7 +54,10 @@ export interface Login {
 
 export type LoginResolver = Pick<Logins, "resolve">;
 
-/** Maps the user and database names in a program's configuration to those of the private server, consistently within one run. */
+/**
+ * Maps the user and database names in a program's configuration to those of the private server, consistently within one
+ * run.
+ */
 export class Logins {
   /** The first unknown database name that a client used. It is routed to the main database. */
   private alias: string | undefined;

@@ -1,18 +1,22 @@
-// Selects and orders a folder's SQL migration files, and strips their down migrations, by the conventions of common migration tools.
+// Selects and orders a folder's SQL migration files, and strips their down migrations, by the conventions of common
+// migration tools.
 import { basename, dirname } from "node:path";
 
 /** The file names of down migrations in golang-migrate, Diesel, Postgrator, Flyway and yoyo. */
 const UNDO = /(^|\.)(down|undo|rollback)\.sql$|^\d+\.undo\.|^U\d[\d._]*__/i;
 /**
- * A suffix that marks a down migration only if the matching up migration exists, as in db-migrate. `0002_add_cool_down.sql` is an
- * ordinary migration.
+ * A suffix that marks a down migration only if the matching up migration exists, as in db-migrate.
+ * `0002_add_cool_down.sql` is an ordinary migration.
  */
 const MAY_UNDO = /([_-])(?:down|undo)(\.sql)$/i;
 /** Sqitch's folders for scripts that are not part of a deployment. */
 const SQITCH_UNDO_FOLDER = /(^|\/)(revert|verify)\//;
 /** Flyway callback files that a successful migration does not run. */
 const OTHER_CALLBACK = /^(before|after)[A-Za-z]*(Undo|Clean|Info|Repair|Baseline|Error)[A-Za-z]*(__.*)?\.sql$/;
-/** node-pg-migrate's section markers. If a file has the up marker, the down marker may come first, and may be followed by any text. */
+/**
+ * node-pg-migrate's section markers. If a file has the up marker, the down marker may come first, and may be followed
+ * by any text.
+ */
 const UP_MIGRATION = /^[ \t]*--[ \t-]*up[ \t]+migration/im;
 const DOWN_MIGRATION = /^[ \t]*--[ \t-]*down[ \t]+migration/im;
 /** The comment that starts a file's down migration in dbmate, goose, sql-migrate, node-pg-migrate and tern. */
@@ -37,7 +41,9 @@ const compareNames = (a: string, b: string): number => a.localeCompare(b, "en", 
 const readVersion = (name: string): string | undefined =>
   /^[VB](\d[\d._]*?)__/.exec(basename(name))?.[1]?.replaceAll("_", ".");
 
-/** Orders files as Flyway does: versioned migrations by version, regardless of their folder, and then repeatable ones. */
+/**
+ * Orders files as Flyway does: versioned migrations by version, regardless of their folder, and then repeatable ones.
+ */
 function toSortKey(name: string): [stage: number, key: string] {
   const file = basename(name);
   const version = readVersion(name);
@@ -46,7 +52,10 @@ function toSortKey(name: string): [stage: number, key: string] {
   return [/^after(Each)?Migrate/.test(file) ? 3 : 0, name];
 }
 
-/** Lists the files that Flyway skips on an empty database: unused callbacks, and the versions that its latest baseline replaces. */
+/**
+ * Lists the files that Flyway skips on an empty database: unused callbacks, and the versions that its latest baseline
+ * replaces.
+ */
 function listUnusedByFlyway(sorted: readonly string[]): string[] {
   const baseline = sorted.findLast((name) => readVersion(name) && basename(name).startsWith("B"));
   const isReplaced = (name: string, version = readVersion(name)) =>
@@ -71,7 +80,10 @@ export function chooseMigrations(all: readonly string[]): { names: string[]; und
   return { names: sorted.filter((name) => !undoing.includes(name) && !unused.includes(name)), undoing, unused };
 }
 
-/** Lists the migrations that are written in a programming language, which tools such as node-pg-migrate allow beside SQL files. */
+/**
+ * Lists the migrations that are written in a programming language, which tools such as node-pg-migrate allow beside SQL
+ * files.
+ */
 export const listCodeMigrations = (all: readonly string[]): string[] =>
   all.filter((name) => /^V?\d.*(?<!\.d)\.([cm]?[jt]s|go|py|rb|java)$/.test(basename(name))).sort(compareNames);
 

@@ -1,4 +1,5 @@
-// Moves open client connections to new PostgreSQL sessions, unnoticed by their clients. That changes a service's database without restarting it.
+// Moves open client connections to new PostgreSQL sessions, unnoticed by their clients. That changes a service's
+// database without restarting it.
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { CLIENT, encode, Framer, isFatal, isReady, OPENING, readTexts, readType } from "./protocol.ts";
 

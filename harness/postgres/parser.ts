@@ -3,7 +3,10 @@ import type * as PgQuery from "libpg-query";
 
 export interface Token {
   text: string;
-  /** The normalized token: a lower-case keyword or name, an unquoted identifier, or an operator. Empty for a string literal. */
+  /**
+   * The normalized token: a lower-case keyword or name, an unquoted identifier, or an operator. Empty for a string
+   * literal.
+   */
   word: string;
   isQuoted: boolean;
   /** The token's byte offsets in the SQL text. */
@@ -28,8 +31,8 @@ export async function loadSqlParser(): Promise<void> {
 }
 
 /**
- * Caches a parser's results, because programs send the same SQL in every schedule. Invalid SQL gives an empty list, and is left for
- * the server to reject.
+ * Caches a parser's results, because programs send the same SQL in every schedule. Invalid SQL gives an empty list, and
+ * is left for the server to reject.
  */
 function readOnce<Part>(read: (sql: string) => Part[]): (sql: string) => readonly Part[] {
   const known = new Map<string, Part[]>();

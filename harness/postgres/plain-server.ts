@@ -22,8 +22,8 @@ const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
   /**
-   * The password that clients must give. Without a password, the relay also answers yes to a TLS request that reaches it, but stays in
-   * plain text, as simulated TLS does.
+   * The password that clients must give. Without a password, the relay also answers yes to a TLS request that reaches
+   * it, but stays in plain text, as simulated TLS does.
    */
   password?: string | undefined;
   /** True to forward statements immediately, so that those of different connections run concurrently. */
@@ -49,8 +49,8 @@ interface Connection {
 }
 
 /**
- * Relays connections to a PostgreSQL that runs in real time, and accepts any user or database name. Unless `isParallel` is set, it
- * serializes statements: each is sent once the previous one has finished or is waiting for a lock.
+ * Relays connections to a PostgreSQL that runs in real time, and accepts any user or database name. Unless `isParallel`
+ * is set, it serializes statements: each is sent once the previous one has finished or is waiting for a lock.
  */
 export class PlainServer {
   private readonly connections = new Set<Connection>();
@@ -111,7 +111,10 @@ export class PlainServer {
     };
   }
 
-  /** Terminates the matching processes' connections like a PostgreSQL fast shutdown, by sending SIGTERM to their backends. */
+  /**
+   * Terminates the matching processes' connections like a PostgreSQL fast shutdown, by sending SIGTERM to their
+   * backends.
+   */
   shutDown(isHit: (process: string) => boolean): void {
     this.inTurn(async () => {
       const pids = [...this.connections].flatMap(({ name, pid }) => (pid && isHit(name) ? [pid] : []));
@@ -137,7 +140,10 @@ export class PlainServer {
     await this.observer.close();
   }
 
-  /** @throws UnavailableError if an unknown user got superuser rights, and so bypassed this database's row-level security */
+  /**
+   * @throws UnavailableError if an unknown user got superuser rights, and so bypassed this database's row-level
+   * security
+   */
   private async refuseSubstitutedRole(database: string): Promise<void> {
     const user = this.substitutedRoles.get(database);
     if (user !== undefined && (await hasPolicies(this.folder, database)))
@@ -186,8 +192,9 @@ export class PlainServer {
         this.substitutedRoles.set(login.database, user);
         await this.refuseSubstitutedRole(login.database);
       }
-      // Create a role for an unknown user name, but log in as that role only with `isParallel`. In a simulation such a client runs as
-      // the superuser, so it must do the same during the simulation's setup and its replays on real processes.
+      // Create a role for an unknown user name, but log in as that role only with `isParallel`. In a simulation such a
+      // client runs as the superuser, so it must do the same during the simulation's setup and its replays on real
+      // processes.
       if (user !== login.user && (await createImplicitRole(this.observer, user)) && this.options.isParallel)
         login.user = user;
       first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));

@@ -1,4 +1,5 @@
-// The messages of PostgreSQL's protocol, version 3: https://www.postgresql.org/docs/current/protocol-message-formats.html
+// The messages of PostgreSQL's protocol, version 3:
+// https://www.postgresql.org/docs/current/protocol-message-formats.html
 
 /** The request codes that identify a client's first message. */
 export const STARTUP = 196_608;
@@ -92,8 +93,8 @@ export const isFatal = (message: Buffer): boolean => readType(message) === "E" &
 export type Row = (string | null)[];
 
 /**
- * Reads the values of a DataRow or Bind message. `from` is the offset of their count. Values missing from a truncated message are
- * null.
+ * Reads the values of a DataRow or Bind message. `from` is the offset of their count. Values missing from a truncated
+ * message are null.
  */
 export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, column: number) => string = String): Row {
   let at = from + 2;
@@ -132,7 +133,10 @@ function findBoundValues(bind: Buffer): number {
   return formats + 2 + 2 * bind.readUInt16BE(formats);
 }
 
-/** Whether a Bind parameter is in binary format. A Bind has no format code (all text), one for all parameters, or one for each. */
+/**
+ * Whether a Bind parameter is in binary format. A Bind has no format code (all text), one for all parameters, or one
+ * for each.
+ */
 function isBoundInBinary(bind: Buffer, index: number): boolean {
   const formats = skipTwoTexts(bind);
   const count = bind.readUInt16BE(formats);
@@ -194,7 +198,10 @@ export class Framer {
   /** The current message's total length. Undefined until its header has arrived. */
   private wholeBytes: number | undefined;
 
-  /** @param keptBytes the length after which messages may be truncated, for callers that forward the original bytes themselves */
+  /**
+   * @param keptBytes the length after which messages may be truncated, for callers that forward the original bytes
+   * themselves
+   */
   constructor(from: "client" | "server", keptBytes = Number.POSITIVE_INFINITY) {
     this.isOpening = from === "client";
     this.keptBytes = keptBytes;

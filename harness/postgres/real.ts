@@ -1,4 +1,5 @@
-// Node's original functions, saved before the simulation replaces them, so that Holdfast can still reach the real PostgreSQL.
+// Node's original functions, saved before the simulation replaces them, so that Holdfast can still reach the real
+// PostgreSQL.
 
 import fs from "node:fs";
 import net from "node:net";

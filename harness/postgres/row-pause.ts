@@ -1,4 +1,5 @@
-// Pauses a statement between two of its rows. The relay cannot do that, so a row trigger waits for an advisory lock that Holdfast holds.
+// Pauses a statement between two of its rows. The relay cannot do that, so a row trigger waits for an advisory lock
+// that Holdfast holds.
 
 import type pg from "pg";
 import { JOURNAL_PREFIX } from "./checkpoints.ts";
@@ -19,9 +20,9 @@ const CLAIM_LOCK = `${LOCK_CLASS}, 2`;
 export const IS_ROW_PAUSE_LOCK = `(locktype = 'advisory' and classid = ${LOCK_CLASS})`;
 
 /**
- * Defines the trigger function that pauses a transaction once it has written or locked `afterRows` rows. When a BEFORE trigger fires,
- * an UPDATE or DELETE has already locked its row, but an INSERT has not. An upsert fires the trigger for both operations, so an UPDATE
- * right after an INSERT on the same table counts as the same row.
+ * Defines the trigger function that pauses a transaction once it has written or locked `afterRows` rows. When a BEFORE
+ * trigger fires, an UPDATE or DELETE has already locked its row, but an INSERT has not. An upsert fires the trigger for
+ * both operations, so an UPDATE right after an INSERT on the same table counts as the same row.
  */
 const defineFunction = (afterRows: number): string => `
 create or replace function ${JOURNAL_PREFIX}pause_at_row() returns trigger language plpgsql set lock_timeout = 0 as $$
@@ -41,8 +42,8 @@ begin
 end $$;`;
 
 /**
- * SQL that adds the pause trigger to every user table that lacks it. The triggers are never dropped, because DROP TRIGGER would wait
- * for every open transaction that has read the table.
+ * SQL that adds the pause trigger to every user table that lacks it. The triggers are never dropped, because DROP
+ * TRIGGER would wait for every open transaction that has read the table.
  */
 const ADD_TRIGGERS = `do $$ declare t regclass; begin
   for t in select c.oid from ${USER_TABLES} and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_pause') loop
@@ -51,8 +52,8 @@ const ADD_TRIGGERS = `do $$ declare t regclass; begin
 end $$`;
 
 /**
- * SQL that installs the triggers that pause a transaction after it has written `afterRows` rows. It locks the tables, so it must run
- * before the request under test starts.
+ * SQL that installs the triggers that pause a transaction after it has written `afterRows` rows. It locks the tables,
+ * so it must run before the request under test starts.
  */
 export const prepareRowPause = (afterRows: number): string => defineFunction(afterRows) + ADD_TRIGGERS;
 
@@ -72,8 +73,8 @@ const FINAL_WRITE_TAG = new RegExp(`${WRITE_TAG}\0(?:Z.{5})?$`, "s");
 const TAG_BYTES = 40;
 
 /**
- * Returns how many rows a statement wrote, if this packet ends with its command tag. This runs for every reply, so for speed it reads
- * only the packet's last bytes.
+ * Returns how many rows a statement wrote, if this packet ends with its command tag. This runs for every reply, so for
+ * speed it reads only the packet's last bytes.
  */
 export function readRowCount(bytes: Buffer): number | undefined {
   const count = FINAL_WRITE_TAG.exec(bytes.toString("latin1", Math.max(0, bytes.length - TAG_BYTES)))?.[1];

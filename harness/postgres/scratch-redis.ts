@@ -9,8 +9,8 @@ const LOOPBACK = "127.0.0.1";
 const USUAL_PORT = 6_379;
 
 /**
- * Provides a throwaway Redis for a setup command, which may boot the whole application to run its migrations. Few commands need it, so
- * it starts only at the first connection.
+ * Provides a throwaway Redis for a setup command, which may boot the whole application to run its migrations. Few
+ * commands need it, so it starts only at the first connection.
  */
 export async function openScratchRedis(
   supervisor: Supervisor,

@@ -13,9 +13,9 @@ const SETTINGS =
   update_process_title=off dynamic_shared_memory_type=mmap log_min_messages=log log_checkpoints=off`.split(/\s+/);
 
 /**
- * A shell script that runs the server. When its stdin closes, even because Holdfast was killed, it stops the server and removes the
- * folder. If it reads a line, it stops the server but keeps the folder. The supervisor's SIGKILL would instead leak the server's
- * shared memory segment.
+ * A shell script that runs the server. When its stdin closes, even because Holdfast was killed, it stops the server and
+ * removes the folder. If it reads a line, it stops the server but keeps the folder. The supervisor's SIGKILL would
+ * instead leak the server's shared memory segment.
  */
 const KEEPER = `
 folder=$1 server=$2; shift 2
@@ -49,7 +49,10 @@ export interface ServerOptions {
   serverEnv?: Readonly<Record<string, string>> | undefined;
 }
 
-/** Starts a private server, which listens only on a socket in a folder of its own. It ends with this process at the latest. */
+/**
+ * Starts a private server, which listens only on a socket in a folder of its own. It ends with this process at the
+ * latest.
+ */
 export async function startPostgres({
   programs,
   supervisor,

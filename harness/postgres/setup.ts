@@ -13,8 +13,8 @@ const commandSchema = z.strictObject({ command: z.string().min(1) });
 export const STEP_SEPARATOR = " && ";
 
 /**
- * Parses the `postgres` option into serializable data. A setup function cannot be sent to another process, so only its presence is
- * recorded.
+ * Parses the `postgres` option into serializable data. A setup function cannot be sent to another process, so only its
+ * presence is recorded.
  */
 export const postgresSetupSchema = z.union(
   [

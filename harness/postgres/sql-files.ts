@@ -66,7 +66,10 @@ function isArchive(file: string): boolean {
   return readFileStart(file, 5).toString("latin1") === "PGDMP";
 }
 
-/** Retargets a statement from `pg_dump --create` to the DATABASE_URL database. Returns "" if the statement is not needed. */
+/**
+ * Retargets a statement from `pg_dump --create` to the DATABASE_URL database. Returns "" if the statement is not
+ * needed.
+ */
 function moveToMainDatabase(sql: string, dumped: string): string {
   if (/^(\\connect|\\encoding|(CREATE|DROP) DATABASE) /.test(sql)) return "";
   return /^(ALTER|COMMENT|GRANT|REVOKE) /.test(sql)
@@ -75,8 +78,8 @@ function moveToMainDatabase(sql: string, dumped: string): string {
 }
 
 /**
- * Runs SQL files one statement at a time, as `psql` does, including `\connect` and inline COPY data. Returns a message for each kind
- * of skipped content.
+ * Runs SQL files one statement at a time, as `psql` does, including `\connect` and inline COPY data. Returns a message
+ * for each kind of skipped content.
  */
 export async function runSqlFiles(
   paths: readonly string[],

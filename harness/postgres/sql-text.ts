@@ -1,5 +1,5 @@
-// A minimal SQL lexer that separates code from comments and strings. PostgreSQL's parser cannot read `psql` scripts, which also
-// contain backslash commands and COPY data.
+// A minimal SQL lexer that separates code from comments and strings. PostgreSQL's parser cannot read `psql` scripts,
+// which also contain backslash commands and COPY data.
 
 /** Builds a pattern for a block comment with nested comments up to this depth. */
 const matchBlock = (depth: number): string =>
@@ -23,8 +23,8 @@ const WRITE_VERB =
   /\b(?:(?:insert|merge)(?=\s+into\b)|delete(?=\s+from\b)|update(?<!\b(?:for|key)\s+update)(?=\s)|truncate(?=\s)|call(?<=(?:^|;)\s*call)\b)/gi;
 
 /**
- * Lists the verbs by which SQL may change rows, such as `UPDATE`, including those in a WITH clause or a DO block. Writes inside a
- * called function are not detected, because they do not appear in the text.
+ * Lists the verbs by which SQL may change rows, such as `UPDATE`, including those in a WITH clause or a DO block.
+ * Writes inside a called function are not detected, because they do not appear in the text.
  */
 export function listWriteVerbs(sql: string): string[] {
   const code = sql.slice(0, READ_CHARACTERS).replace(NOT_CODE, (whole) => (whole.startsWith("$") ? whole : " "));

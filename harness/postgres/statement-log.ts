@@ -24,7 +24,8 @@ let cachedCharacters = 0;
  * different statements on the same table.
  */
 export function classifyStatement(whole: string): string {
-  // Copy the start of a long statement instead of slicing it, because a slice would keep the whole text alive in the cache.
+  // Copy the start of a long statement instead of slicing it, because a slice would keep the whole text alive in the
+  // cache.
   const sql = whole.length > READ_CHARACTERS ? Buffer.from(whole.slice(0, READ_CHARACTERS)).toString() : whole;
   if (cachedCharacters > MAX_CACHED_CHARACTERS) {
     kinds.clear();
@@ -70,7 +71,10 @@ function showReply(reply: readonly Buffer[], columns: readonly Column[] = []): s
 /** The byte sizes of bigint, smallint and integer, by type OID. Some clients exchange these types in binary. */
 const INTEGER_BYTES: Readonly<Record<number, number>> = { 20: 8, 21: 2, 23: 4 };
 
-/** Decodes a column's value. A DataRow does not state its format, but a number in text format never starts with 0x00 or 0xff. */
+/**
+ * Decodes a column's value. A DataRow does not state its format, but a number in text format never starts with 0x00 or
+ * 0xff.
+ */
 const decodeValue = (bytes: Buffer, type?: number): string =>
   bytes[0] === 0 || bytes[0] === 0xff ? decodeBinary(bytes, type) : String(bytes);
 
@@ -79,7 +83,10 @@ function decodeBinary(bytes: Buffer, type = 0): string {
   return String(bytes.length === 8 ? bytes.readBigInt64BE() : bytes.readIntBE(0, bytes.length));
 }
 
-/** The type OIDs of oid and oid[]. Their values are hidden, because a table gets a different OID each time that a schedule creates it. */
+/**
+ * The type OIDs of oid and oid[]. Their values are hidden, because a table gets a different OID each time that a
+ * schedule creates it.
+ */
 const OID_TYPES = new Set([26, 1028]);
 const isOid = (column: Column | undefined): boolean => column !== undefined && OID_TYPES.has(column.type);
 

@@ -83,8 +83,8 @@ const EPOCH_MS = Date.UTC(2000, 0, 1);
 const YEAR_MS = 365 * 86_400_000;
 
 /**
- * Guesses the text of a binary parameter, whose type is often not sent. Recognizes integers, timestamps, intervals and UUIDs by their
- * shape.
+ * Guesses the text of a binary parameter, whose type is often not sent. Recognizes integers, timestamps, intervals and
+ * UUIDs by their shape.
  */
 function guessText(bytes: Buffer): string {
   const text = bytes.toString("utf8", 0, KEPT_VALUE_BYTES);

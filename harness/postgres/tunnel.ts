@@ -1,6 +1,6 @@
-// Tunnels PostgreSQL traffic through the fault proxy, which understands only RESP. Each batch of client messages is wrapped in one
-// RESP command, and the server's response in one RESP reply. A large batch or response is split into pieces. Faults match only the
-// last piece, so they hit its end.
+// Tunnels PostgreSQL traffic through the fault proxy, which understands only RESP. Each batch of client messages is
+// wrapped in one RESP command, and the server's response in one RESP reply. A large batch or response is split into
+// pieces. Faults match only the last piece, so they hit its end.
 
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
@@ -16,8 +16,8 @@ const PIECE_BYTES = 32 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /**
- * Wraps a PostgreSQL client's messages in RESP commands for the fault proxy, and unwraps the replies. Each command has the statement's
- * verb and table, by which faults select it, followed by the process name and the original bytes.
+ * Wraps a PostgreSQL client's messages in RESP commands for the fault proxy, and unwraps the replies. Each command has
+ * the statement's verb and table, by which faults select it, followed by the process name and the original bytes.
  * @param process the name of the client's process
  */
 export function enterTunnel(client: ByteConnection, process: string, dialProxy: ConnectionAcceptor): ByteConnection {
@@ -43,8 +43,8 @@ export function enterTunnel(client: ByteConnection, process: string, dialProxy: 
 }
 
 /**
- * Unwraps the fault proxy's RESP commands for PostgreSQL, and wraps the replies. Nothing is buffered: an incomplete reply is sent as a
- * RESP push, which the proxy does not count as a reply.
+ * Unwraps the fault proxy's RESP commands for PostgreSQL, and wraps the replies. Nothing is buffered: an incomplete
+ * reply is sent as a RESP push, which the proxy does not count as a reply.
  */
 export function leaveTunnel(
   proxy: ByteConnection,

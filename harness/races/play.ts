@@ -1,4 +1,5 @@
-// Sends the requests of one test case to the service, and records the responses and resulting data. The code in `judge/` checks them.
+// Sends the requests of one test case to the service, and records the responses and resulting data. The code in
+// `judge/` checks them.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../service/data/outcome.ts";
 import type { ScenarioExecutor } from "../service/scenario/player.ts";
 import type { JobDelivery, TestRunSettings, TimedAction } from "../service/scenario/testbed.ts";
@@ -92,7 +93,8 @@ async function runJobDeliveryTest(
 ): Promise<Outcome> {
   const { testbed, stubs } = player;
   const jobs = action.job && testbed.jobs;
-  // Just send the request if it enqueues no job. That happens when a stored failure is replayed after the user's code has changed.
+  // Just send the request if it enqueues no job. That happens when a stored failure is replayed after the user's code
+  // has changed.
   if (!jobs) return await player.readOutcome([await action.start()]);
   const { answer, redelivery } =
     mode === "overtaken"
@@ -116,7 +118,10 @@ async function sendWithRetries(player: ScenarioExecutor, action: string): Promis
   return tries;
 }
 
-/** Sends the request once more after a fault, to check that it still works. This detects a leaked lock, which comparing tables would not reveal. */
+/**
+ * Sends the request once more after a fault, to check that it still works. This detects a leaked lock, which comparing
+ * tables would not reveal.
+ */
 async function sendFollowUpRequest(
   player: ScenarioExecutor,
   { probe: action, waitsForLockExpiry }: TestRunSettings,

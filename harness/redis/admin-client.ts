@@ -2,8 +2,8 @@ import { Redis, type RedisOptions } from "ioredis";
 import { awaitWithTimeout } from "../core/waiting.ts";
 
 /**
- * Creates the client with which Holdfast controls a Redis server. It reconnects silently until it is closed. A command fails after
- * about 1.5 s without a connection, or 10 s without a reply.
+ * Creates the client with which Holdfast controls a Redis server. It reconnects silently until it is closed. A command
+ * fails after about 1.5 s without a connection, or 10 s without a reply.
  */
 export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis {
   const client = new Redis({

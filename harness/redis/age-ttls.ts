@@ -5,8 +5,8 @@ import { roleOf } from "./admin-client.ts";
 import type { RunningTopology } from "./topologies/topology.ts";
 
 /**
- * A Lua script that shortens all TTLs atomically, and returns the keys that are about to expire. ARGV: the elapsed time in ms,
- * "delete" or "expire", and the database ("" for the selected one).
+ * A Lua script that shortens all TTLs atomically, and returns the keys that are about to expire. ARGV: the elapsed time
+ * in ms, "delete" or "expire", and the database ("" for the selected one).
  */
 const AGE_KEYS = `
 if ARGV[3] ~= "" then redis.call("SELECT", ARGV[3]) end
@@ -23,12 +23,14 @@ for _, key in ipairs(redis.call("KEYS", "*")) do
 end
 return due`;
 
-/** How long to wait for a key or hash field whose TTL was cut to 1 ms. Reading it afterwards makes the server remove it. */
+/**
+ * How long to wait for a key or hash field whose TTL was cut to 1 ms. Reading it afterwards makes the server remove it.
+ */
 const UNTIL_EXPIRED_MS = 3;
 
 /**
- * A Lua script that shortens a hash's field TTLs, and returns the fields that are about to expire. `allow-oom` lets it run on a full
- * server.
+ * A Lua script that shortens a hash's field TTLs, and returns the fields that are about to expire. `allow-oom` lets it
+ * run on a full server.
  */
 const SHORTEN_FIELDS = `#!lua flags=allow-oom
 local due = {}
@@ -56,8 +58,8 @@ export const listDatabases = async (client: Redis): Promise<string[]> =>
   (await client.info("keyspace")).match(/(?<=^db)\d+(?=:)/gm) ?? [];
 
 /**
- * Subtracts `ms` from the TTLs of keys and hash fields on each primary. Unlike `ageTtls`, it lets Redis expire the keys instead of
- * deleting them, so that they cause `expired` notifications. That takes a few ms.
+ * Subtracts `ms` from the TTLs of keys and hash fields on each primary. Unlike `ageTtls`, it lets Redis expire the keys
+ * instead of deleting them, so that they cause `expired` notifications. That takes a few ms.
  */
 export async function ageTtlsWithEvents({ nodes }: RunningTopology, ms: number): Promise<void> {
   for (const { admin, server } of nodes) {

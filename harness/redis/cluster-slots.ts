@@ -15,7 +15,8 @@ export interface CrossSlot {
 }
 
 /**
- * Finds two keys for which Redis Cluster would reply CROSSSLOT, if any. Keys that a script uses without declaring them are not seen.
+ * Finds two keys for which Redis Cluster would reply CROSSSLOT, if any. Keys that a script uses without declaring them
+ * are not seen.
  * @param requests one request, or all requests of a transaction. Each is a command name and its arguments
  */
 export function crossSlot(requests: readonly (readonly string[])[]): CrossSlot | undefined {

@@ -1,8 +1,8 @@
 import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
 import { tryOr } from "../core/try-or.ts";
 
-// Finds the keys and the TTL among a Redis command's arguments. `history/key-changes.ts` models what commands do to keys. Command
-// names are in upper case, and `args` excludes the name.
+// Finds the keys and the TTL among a Redis command's arguments. `history/key-changes.ts` models what commands do to
+// keys. Command names are in upper case, and `args` excludes the name.
 
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
 
@@ -13,7 +13,9 @@ const isFlagged = (command: string, flag: string): boolean =>
 
 export const isReadOnly = (command: string): boolean => isFlagged(command, "readonly");
 
-/** The subcommands that write. They are listed here because ioredis's command table has flags only for whole commands. */
+/**
+ * The subcommands that write. They are listed here because ioredis's command table has flags only for whole commands.
+ */
 const WRITING_SUBCOMMAND = /^(XGROUP (?!HELP)|FUNCTION (LOAD|DELETE|FLUSH|RESTORE)$)/i;
 
 /** Whether a replica refuses the command. False for scripts, whose writes are known only when they run. */
@@ -26,7 +28,10 @@ export const REFERENCE_WORD = "holdfast-reference";
 /** A fast path for the commands that locks send most. Their only key is their first argument. */
 const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
 
-/** Returns a command's key arguments. For an unknown command, such as one from a module, the first argument is assumed to be the key. */
+/**
+ * Returns a command's key arguments. For an unknown command, such as one from a module, the first argument is assumed
+ * to be the key.
+ */
 export function findKeys<Word extends string | Buffer>(command: string, args: readonly Word[]): Word[] {
   if (isScript(command)) return args.slice(2, 2 + Math.max(0, Number(String(args[1]))));
   if (ON_FIRST.has(command)) return args.slice(0, 1);
@@ -66,7 +71,10 @@ const UNIT_BY_COMMAND = new Map([
 
 export const isExpiryOption = (option: string): boolean => UNITS.has(option);
 
-/** Returns the expiry that a command sets. Returns undefined if the command sets none, or if Redis would reject the value. */
+/**
+ * Returns the expiry that a command sets. Returns undefined if the command sets none, or if Redis would reject the
+ * value.
+ */
 export function readExpiry(command: string, args: readonly string[]): Expiry | undefined {
   if (command !== "SET" && command !== "GETEX" && command !== "HSETEX") {
     const unit = UNIT_BY_COMMAND.get(command);

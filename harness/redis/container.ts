@@ -48,8 +48,8 @@ export function containerArguments(run: ContainerRun): string[] {
 }
 
 /**
- * Finds a working container engine, pulls the Redis image if necessary, and writes wrapper scripts for its programs into the cache
- * folder. If no engine works, returns the reason as a string.
+ * Finds a working container engine, pulls the Redis image if necessary, and writes wrapper scripts for its programs
+ * into the cache folder. If no engine works, returns the reason as a string.
  */
 export async function findContainer(
   system: FindSystem,

@@ -58,8 +58,9 @@ export async function faketimeEnvironment(
 }
 
 /**
- * Builds LD_PRELOAD for the user's program. libfaketime and jemalloc call each other at start-up, and deadlock. So the program gets
- * libc's allocator, even if it preloads jemalloc, as Rails images do, or links it, as Debian's redis-cli does.
+ * Builds LD_PRELOAD for the user's program. libfaketime and jemalloc call each other at start-up, and deadlock. So the
+ * program gets libc's allocator, even if it preloads jemalloc, as Rails images do, or links it, as Debian's redis-cli
+ * does.
  */
 export function preloadInProgram(library: string, ownPreload = ""): string {
   const others = ownPreload.split(/[: ]/).filter((file) => file !== "" && !basename(file).includes("jemalloc"));
@@ -118,8 +119,8 @@ export const followClockFile = (preload: string, file: string): Record<string, s
 });
 
 /**
- * A command that checks whether sleeping works under libfaketime. It prefers Python, because a defective libfaketime breaks Python
- * 3.11's sleep until a monotonic deadline. Without Python, it checks only a plain `sleep`.
+ * A command that checks whether sleeping works under libfaketime. It prefers Python, because a defective libfaketime
+ * breaks Python 3.11's sleep until a monotonic deadline. Without Python, it checks only a plain `sleep`.
  */
 const SLEEP_CHECK =
   "sleep 0.001 && { [ ! -x /usr/bin/python3 ] || /usr/bin/python3 -ISc 'import time; time.sleep(0.001)'; }";
@@ -133,7 +134,10 @@ export async function findFaketime(options: Partial<FindFaketimeOptions>): Promi
   return existsSync(threadSafe) ? threadSafe : plain;
 }
 
-/** Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder. @throws Error with the reason */
+/**
+ * Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder. @throws Error with
+ * the reason
+ */
 export async function prepareFaketime(options: FindFaketimeOptions): Promise<string> {
   const { supervisor, system = thisMachine(supervisor) } = options;
   const original = await findFaketime({ ...options, system });
@@ -166,14 +170,20 @@ export const WALL_CLOCK_ONLY = {
 /** A string replacement in the libfaketime binary. It works around a defect that was fixed in 0.9.11. */
 type Patch = readonly [name: string, replacement: string];
 /**
- * Disables libfaketime's `clock_nanosleep`. It shifts monotonic deadlines even if that clock is real, so Python 3.11's `time.sleep`
- * fails with EINVAL.
+ * Disables libfaketime's `clock_nanosleep`. It shifts monotonic deadlines even if that clock is real, so Python 3.11's
+ * `time.sleep` fails with EINVAL.
  */
 const SLEEP_PATCH: Patch = ["clock_nanosleep\0", "Clock_nanosleep\0"];
-/** Disables libfaketime's shared memory by making its name invalid. Otherwise each killed process would leave two files in /dev/shm. */
+/**
+ * Disables libfaketime's shared memory by making its name invalid. Otherwise each killed process would leave two files
+ * in /dev/shm.
+ */
 const SHARED_MEMORY_PATCH: Patch = ["/faketime_sem_", "/faketime/sem_"];
 
-/** Patches a libfaketime binary older than 0.9.11. It has no version number, so newer ones are recognized by FAKETIME_DISABLE_SHM. */
+/**
+ * Patches a libfaketime binary older than 0.9.11. It has no version number, so newer ones are recognized by
+ * FAKETIME_DISABLE_SHM.
+ */
 export function patchOldFaketime(library: Buffer, patches = [SLEEP_PATCH, SHARED_MEMORY_PATCH]): Buffer {
   if (library.includes("FAKETIME_DISABLE_SHM")) return library;
   const patched = Buffer.from(library);

@@ -146,7 +146,10 @@ export interface RedisContainer {
   /** Path of `docker` or `podman`. */
   engine: string;
   image: string;
-  /** `host` shares this machine's loopback; `published` (where the engine runs in a virtual machine) publishes each port. */
+  /**
+   * `host` shares this machine's loopback; `published` (where the engine runs in a virtual machine) publishes each
+   * port.
+   */
   network: "host" | "published";
 }
 

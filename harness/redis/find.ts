@@ -34,8 +34,8 @@ export interface FindRedisOptions {
 }
 
 /**
- * Finds a Redis to run. It tries the user's binary, `redis-server` or `valkey-server` on PATH, a cached download, a new download on
- * Debian and Ubuntu, and finally a container engine.
+ * Finds a Redis to run. It tries the user's binary, `redis-server` or `valkey-server` on PATH, a cached download, a new
+ * download on Debian and Ubuntu, and finally a container engine.
  *
  * @throws UsageError if the user's binary is not a Redis server
  * @throws UnavailableError with advice if no Redis is found, or if the user's binary is too old

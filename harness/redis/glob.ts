@@ -1,6 +1,6 @@
 /**
- * Matches text as the command KEYS does: `*`, `?`, `[a-c]`, `[^x]`, and a backslash before any of them. It needs at most
- * pattern x text steps, whereas a regular expression for `a*a*a*…b` needs exponential time.
+ * Matches text as the command KEYS does: `*`, `?`, `[a-c]`, `[^x]`, and a backslash before any of them. It needs at
+ * most pattern x text steps, whereas a regular expression for `a*a*a*…b` needs exponential time.
  */
 export function globMatcher(pattern: string): (text: string) => boolean {
   const parts = Array.from(
@@ -17,7 +17,9 @@ export function globMatcher(pattern: string): (text: string) => boolean {
   );
   return (text) => {
     let part = 0;
-    /** The position of the last `*`, and of the text after its match. On a mismatch, only that `*` needs to backtrack. */
+    /**
+     * The position of the last `*`, and of the text after its match. On a mismatch, only that `*` needs to backtrack.
+     */
     let star = -1;
     let afterStar = 0;
     for (let at = 0; at < text.length;) {

@@ -34,8 +34,8 @@ const isSameData = (one: KeyCopies, other: KeyCopies): boolean =>
   one.size === other.size && [...one].every(([id, { dump }]) => other.get(id)?.dump.equals(dump));
 
 /**
- * Copies the keys, and runs `read`. `read` may take several round trips, so it is repeated if a client wrote meanwhile. If the writes
- * never stop, the last attempt is returned, and its keys and values may disagree.
+ * Copies the keys, and runs `read`. `read` may take several round trips, so it is repeated if a client wrote meanwhile.
+ * If the writes never stop, the last attempt is returned, and its keys and values may disagree.
  */
 export async function readWithKeyCopies<Values>(
   redis: Redis,

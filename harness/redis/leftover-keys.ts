@@ -55,7 +55,8 @@ export function removeLeftoverRun(client: Redis, run: string): Promise<number> {
 const startOf = ({ run }: LeftoverRun): string => run.split("-")[1] ?? "";
 
 /**
- * Removes the keys with the prefix of a run, from the client's database. Others may use the server, so it is never flushed.
+ * Removes the keys with the prefix of a run, from the client's database. Others may use the server, so it is never
+ * flushed.
  * @returns how many were removed
  */
 export async function deleteOwnKeys(client: Redis, prefix: string): Promise<number> {
@@ -87,14 +88,17 @@ export interface LeftoverKeys {
   addresses: readonly RedisNodeAddress[];
   keyPrefix: string;
   /**
-   * The folder for the file that passes the addresses to the cleanup process. They may contain passwords, which must stay off its
-   * command line.
+   * The folder for the file that passes the addresses to the cleanup process. They may contain passwords, which must
+   * stay off its command line.
    */
   folder: string;
   supervisor: Supervisor;
 }
 
-/** Makes the supervisor remove the run's keys from the user's servers if this process is killed. Returns a function that cancels this. */
+/**
+ * Makes the supervisor remove the run's keys from the user's servers if this process is killed. Returns a function that
+ * cancels this.
+ */
 export function removeKeysAfterDeath({ addresses, keyPrefix, folder, supervisor }: LeftoverKeys): () => void {
   const file = join(folder, "external-servers.json");
   writeFileSync(file, JSON.stringify({ addresses, keyPrefix }), { mode: 0o600 });

@@ -11,8 +11,8 @@ export interface MonitorLine {
 const HEAD = /^\+?(\d+\.\d+) \[(\d+) (.+?)\] (?=")/;
 
 /**
- * Parses one line of MONITOR output, without its line ending: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`. Returns undefined
- * if the line is not a command, such as the initial `OK`.
+ * Parses one line of MONITOR output, without its line ending: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`.
+ * Returns undefined if the line is not a command, such as the initial `OK`.
  */
 export function parseMonitorLine(line: string): MonitorLine | undefined {
   const head = HEAD.exec(line);
@@ -55,7 +55,10 @@ function closingQuote(text: string, from: number): number {
 
 const SHORT: Readonly<Record<string, number>> = { n: 10, r: 13, t: 9, a: 7, b: 8 };
 
-/** Decodes an argument in MONITOR output. Redis (`sdscatrepr`) escapes each byte that is not printable ASCII, as in `\x00`. */
+/**
+ * Decodes an argument in MONITOR output. Redis (`sdscatrepr`) escapes each byte that is not printable ASCII, as in
+ * `\x00`.
+ */
 function unescaped(raw: string): string {
   const bytes: number[] = [];
   for (let at = 0; at < raw.length; at += 1) {

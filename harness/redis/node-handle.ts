@@ -50,7 +50,8 @@ export async function externalNode(
   // The address behind the proxy keeps the credentials and database, but not a Unix socket's path, because the proxy
   // listens on a port.
   const { path: _, ...without } = direct;
-  // Verify TLS against the server's host name instead of the proxy's. An IP address is not allowed as a TLS server name.
+  // Verify TLS against the server's host name instead of the proxy's. An IP address is not allowed as a TLS server
+  // name.
   const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};
   const address = network ? { ...without, ...certified, ...(await network.addNode({ name, upstream })) } : direct;
   const refuse = () => Promise.reject(new Error(`${name} is an external server: it cannot be stopped`));
@@ -122,7 +123,9 @@ async function follows(admin: Redis, host: string, port: number): Promise<boolea
   return readInfoField(info, "master_host") === host && readInfoField(info, "master_port") === String(port);
 }
 
-/** Closes the connections of clients, as Sentinel does after a change of roles. Clients then look for the primary again. */
+/**
+ * Closes the connections of clients, as Sentinel does after a change of roles. Clients then look for the primary again.
+ */
 async function disconnectClients({ admin }: Pick<RedisNodeHandle, "admin">): Promise<void> {
   await admin.call("CLIENT", "KILL", "TYPE", "normal");
 }

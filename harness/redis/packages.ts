@@ -2,7 +2,10 @@ import { inspectServer, isAccepted, OLDEST_VERSION, type RedisInstallation, vers
 import type { Recipe } from "./private-copy.ts";
 
 const FAMILIES = ["redis", "valkey"];
-/** The Debian packages to download for Redis or Valkey. `-tools` is needed too, because the server's binary may be a link into it. */
+/**
+ * The Debian packages to download for Redis or Valkey. `-tools` is needed too, because the server's binary may be a
+ * link into it.
+ */
 const listPackages = (family: string): [string, string] => [`${family}-server`, `${family}-tools`];
 
 /** How to download Redis or Valkey from Debian's packages. */

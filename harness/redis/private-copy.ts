@@ -19,7 +19,10 @@ export interface ServerPackages {
 export interface Recipe<Found extends object> {
   /** The name of this server's folder in the download cache. */
   name: string;
-  /** Chooses the packages to download. Resolves with undefined if apt lists none, or with the reason why no version is suitable. */
+  /**
+   * Chooses the packages to download. Resolves with undefined if apt lists none, or with the reason why no version is
+   * suitable.
+   */
   choose(apt: Apt): Promise<ServerPackages | string | undefined>;
   /** Checks a downloaded binary. Resolves with the installation, or with the reason why it is unusable. */
   inspect(
@@ -48,8 +51,8 @@ export async function findPrivateCopy<Found extends object>(
 }
 
 /**
- * Downloads and unpacks a server from Debian's packages, without root. The finished folder is renamed into place, so that neither a
- * kill nor a concurrent run leaves a partial copy.
+ * Downloads and unpacks a server from Debian's packages, without root. The finished folder is renamed into place, so
+ * that neither a kill nor a concurrent run leaves a partial copy.
  * @throws Error that says which step failed
  */
 export async function makePrivateCopy<Found extends object>(
@@ -78,7 +81,10 @@ export async function makePrivateCopy<Found extends object>(
   }
 }
 
-/** The cache folder of a downloaded server. Each OS release has its own, because the binaries use that system's libraries. */
+/**
+ * The cache folder of a downloaded server. Each OS release has its own, because the binaries use that system's
+ * libraries.
+ */
 function copyFolder(recipe: Recipe<object>, { system, cache }: PrivateCopyOptions): string {
   const release = system.osRelease();
   const field = (name: string) => new RegExp(`^${name}="?([\\w.-]+)`, "m").exec(release)?.[1] ?? "unknown";
@@ -94,8 +100,8 @@ async function openCopy<Found extends object>(
   let server: string;
   let libraries: string;
   try {
-    // Skip schema validation, which would slow the start of `testRedis`. Holdfast wrote this file, and `join` rejects anything but
-    // strings.
+    // Skip schema validation, which would slow the start of `testRedis`. Holdfast wrote this file, and `join` rejects
+    // anything but strings.
     const manifest: FetchedPrograms = JSON.parse(readFileSync(join(folder, MANIFEST), "utf8"));
     server = join(folder, manifest.server);
     libraries = manifest.libraries.map((path) => join(folder, path)).join(":");
@@ -231,8 +237,8 @@ async function stillMissing(system: FindSystem, root: string, offer: ServerPacka
 }
 
 /**
- * Finds the packages of missing shared libraries. It tries Debian's naming policy, then a common prefix (`libicuuc.so.72` is in
- * `libicu72`), and finally takes all `lib*` dependencies.
+ * Finds the packages of missing shared libraries. It tries Debian's naming policy, then a common prefix
+ * (`libicuuc.so.72` is in `libicu72`), and finally takes all `lib*` dependencies.
  */
 async function packagesFor(missing: readonly string[], apt: Apt, holders: readonly string[]): Promise<string[]> {
   const depended = await apt.dependencies(holders);
@@ -266,8 +272,8 @@ export function missingLibraries(lddOutput: string): string[] {
 }
 
 /**
- * Lists the possible Debian package names for a shared library. By Debian policy 8.1, the name is the library's name plus its version,
- * with a hyphen if the name ends in a digit. The suffix `t64` marks packages rebuilt for 64-bit time.
+ * Lists the possible Debian package names for a shared library. By Debian policy 8.1, the name is the library's name
+ * plus its version, with a hyphen if the name ends in a digit. The suffix `t64` marks packages rebuilt for 64-bit time.
  */
 export function packagesOfLibrary(soname: string): string[] {
   const [, stem, , version = ""] = /^(.+?)\.so(\.(.+))?$/.exec(soname) ?? [];

@@ -54,7 +54,8 @@ function startLocal(start: ServerStart): ServerProcess {
     },
     exited,
     async signal(signal) {
-      // A child's pid is not reused before its `exit` event, so this check keeps the signal from reaching another process.
+      // A child's pid is not reused before its `exit` event, so this check keeps the signal from reaching another
+      // process.
       if (!isProcessRunning(child.nodeChildProcess))
         throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
@@ -122,7 +123,10 @@ function exitOf(child: ResultPromise): Promise<ServerExit> {
   return exited;
 }
 
-/** The directives of a redis.conf by name, with their values as written in the file. A list of values repeats the directive. */
+/**
+ * The directives of a redis.conf by name, with their values as written in the file. A list of values repeats the
+ * directive.
+ */
 export type Directives = Readonly<Record<string, string | readonly string[]>>;
 
 export interface ServerConfigOptions {
@@ -137,7 +141,10 @@ export interface ServerConfigOptions {
   /** The password that clients must give. A replica gives it to its primary, too. */
   password?: string | undefined;
   sentinel: boolean;
-  /** True in a container with a published port. The server must then bind all interfaces, because its loopback is not the host's. */
+  /**
+   * True in a container with a published port. The server must then bind all interfaces, because its loopback is not
+   * the host's.
+   */
   published: boolean;
   /** Additional redis.conf directives, which override the generated ones. */
   config: Directives;
@@ -171,8 +178,8 @@ export function quoted(value: string): string {
 }
 
 function listening({ version, port, sourceAddress, published }: ServerConfigOptions): Directives {
-  // Protected mode refuses clients from loopback addresses other than 127.0.0.1, such as 127.0.1.2. `bind` decides who may
-  // connect.
+  // Protected mode refuses clients from loopback addresses other than 127.0.0.1, such as 127.0.1.2. `bind` decides who
+  // may connect.
   const common = { port: String(port), "protected-mode": "no" };
   if (published) return { ...common, bind: "0.0.0.0" };
   if (sourceAddress === undefined) return { ...common, bind: "127.0.0.1" };

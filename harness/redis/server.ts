@@ -68,7 +68,10 @@ export interface RedisServer {
   log(lines?: number): string;
 }
 
-/** A password for a run's servers. Without one, any local user could make a server write files as the user who started it. */
+/**
+ * A password for a run's servers. Without one, any local user could make a server write files as the user who started
+ * it.
+ */
 export const makeRedisPassword = (): string => randomBytes(16).toString("hex");
 
 const RESUME_TIMEOUT_MS = 10_000;
@@ -236,7 +239,10 @@ async function startOnFreePort(options: RedisServerOptions, folder: string): Pro
   }
 }
 
-/** Restarts a server on its port. It retries, because a connection of the previous process may briefly keep the port in use. */
+/**
+ * Restarts a server on its port. It retries, because a connection of the previous process may briefly keep the port in
+ * use.
+ */
 async function startAgain(
   options: RedisServerOptions,
   folder: string,
@@ -293,8 +299,8 @@ function launch(
 const configFile = (folder: string) => join(folder, "redis.conf");
 
 /**
- * Polls until the server's port is open, which takes a few ms. A Redis client that connected too early would back off for longer than
- * that.
+ * Polls until the server's port is open, which takes a few ms. A Redis client that connected too early would back off
+ * for longer than that.
  */
 async function untilListening(process: ServerProcess, port: number): Promise<void> {
   for (let tries = 0; tries < 200 && process.alive; tries++) {

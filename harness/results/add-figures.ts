@@ -14,8 +14,8 @@ import type {
 } from "./lock-schema.ts";
 
 /**
- * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are omitted,
- * because a round stores only their percentiles.
+ * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are
+ * omitted, because a round stores only their percentiles.
  * @param weights how much each entry counts in a mean, if the entries stand for different lengths of load
  */
 export function mergeRoundMetrics(rounds: readonly ArmFigures[], weights: readonly number[] = []): ArmFigures {
@@ -80,8 +80,8 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
 }
 
 /**
- * Merges the per-round metrics of workers that compete for a few keys. Fairness is averaged over the rounds, because each round has
- * new workers.
+ * Merges the per-round metrics of workers that compete for a few keys. Fairness is averaged over the rounds, because
+ * each round has new workers.
  */
 function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures {
   return {
@@ -118,7 +118,10 @@ function addMachineUsages(rounds: readonly MachineUsage[], mean: Mean): MachineU
   };
 }
 
-/** Divides a total by the executed jobs. With `--rate max`, divides by the acquires, or by the grants if workers compete for keys. */
+/**
+ * Divides a total by the executed jobs. With `--rate max`, divides by the acquires, or by the grants if workers compete
+ * for keys.
+ */
 export function averagePerJob(
   total: number | undefined,
   { jobs, acquire, grant, hotKeys }: ArmFigures,
@@ -180,7 +183,10 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
   };
 }
 
-/** The minimum duplicates that the no-lock baseline must show. Five, against zero with the lock, give a one-sided p-value of 0.03. */
+/**
+ * The minimum duplicates that the no-lock baseline must show. Five, against zero with the lock, give a one-sided
+ * p-value of 0.03.
+ */
 export const MIN_BASELINE_DUPLICATES = { concurrentDuplicates: 5, faultWindows: 2 } as const;
 
 /** Decides whether the baseline had enough duplicates. With too few, even a no-op lock would pass. */

@@ -15,7 +15,10 @@ const faultOutcomeSchema = z.object({
   did: z.enum(["went on", "returned errors", "hung", "crashed"]),
   /** The time, in ms, that the program needed to recover after this fault. */
   recoveredAfterMs: z.number().nullable().optional(),
-  /** The requests sent during the fault: counts by HTTP status ("0": no response), and the latency of the successful ones. */
+  /**
+   * The requests sent during the fault: counts by HTTP status ("0": no response), and the latency of the successful
+   * ones.
+   */
   requests: z.object({ statuses: z.record(z.string(), z.int()), p50Ms: z.number(), p99Ms: z.number() }).optional(),
 });
 
@@ -42,8 +45,8 @@ const trialRowSchema = z.object({
   /** True if the trial observed no effects. `lost` and `twice` are then 0, whatever happened. */
   isUncounted: z.boolean().optional(),
   /**
-   * Time from the fault's end until a probe job or request was served, excluding time spent on older work. null: never served.
-   * Absent: no probe was sent.
+   * Time from the fault's end until a probe job or request was served, excluding time spent on older work. null: never
+   * served. Absent: no probe was sent.
    */
   recoveredAfterMs: z.number().nullable().optional(),
   harm: z.enum(["violation", "limit"]).optional(),
@@ -61,7 +64,8 @@ const crashStepSchema = z.object({
   changed: z.array(z.string()),
   /**
    * The job's outcome. `late`: done after `--recover-within`. `unknown`: still stored, but no redelivery was observable
-   * at normal clock speed. `key reused`: an idempotency key came again with other content. `never ends`: no timeout ended a call.
+   * at normal clock speed. `key reused`: an idempotency key came again with other content. `never ends`: no timeout
+   * ended a call.
    */
   outcome: z.enum([
     "safe",
@@ -75,7 +79,10 @@ const crashStepSchema = z.object({
     "key reused",
     "never ends",
   ]),
-  /** What the outcome depends on, as clauses such as `mail.example honours the key`. New results have `assumptions` instead. */
+  /**
+   * What the outcome depends on, as clauses such as `mail.example honours the key`. New results have `assumptions`
+   * instead.
+   */
   conditions: z.array(z.string()).optional(),
   /** What must be true for the outcome to be harmless, whether or not the user has declared it. */
   assumptions: z.array(assumptionSchema).optional(),
@@ -87,7 +94,10 @@ const crashStepSchema = z.object({
   keyWindowMs: z.number().optional(),
   /** True if a call was repeated that was not in flight when the fault hit. */
   repeatsEarlierCalls: z.boolean().optional(),
-  /** The status with which the provider refused calls: 503, 429, 451 for SMTP, 409 for a concurrent repeat, or 200 for failed entries. */
+  /**
+   * The status with which the provider refused calls: 503, 429, 451 for SMTP, 409 for a concurrent repeat, or 200 for
+   * failed entries.
+   */
   refusal: z.int().optional(),
   /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
@@ -98,13 +108,19 @@ const crashStepSchema = z.object({
    * 20, expected 10`.
    */
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
-  /** How long the job remained stored while replacement workers ran uninterrupted, or how long a call waited for a reply, by the workers' clock. */
+  /**
+   * How long the job remained stored while replacement workers ran uninterrupted, or how long a call waited for a
+   * reply, by the workers' clock.
+   */
   waitedMs: z.number().optional(),
   /** The replacement worker's last commands before a repeated side effect. Only stored results have it. */
   redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
-  /** Why the outcome does not fail the run: `--guarantee` allows it, the gap is inside the queue library, or the worker could not know that its call had arrived. */
+  /**
+   * Why the outcome does not fail the run: `--guarantee` allows it, the gap is inside the queue library, or the worker
+   * could not know that its call had arrived.
+   */
   excuse: z.enum(["guarantee", "library", "unrecorded call"]).optional(),
   /** True if the outcome is unknown because the effect's log line follows the job's acknowledgement. */
   isLoggedLate: z.boolean().optional(),
@@ -129,7 +145,9 @@ const crashStepsSchema = z.object({
   steps: z.array(crashStepSchema),
   /** True if the test was interrupted. `steps` then has the finished steps, whose failures may be unconfirmed. */
   isPartial: z.boolean().optional(),
-  /** Crashes of only the job's child process, and of a worker that holds several jobs. `after` describes the situation. */
+  /**
+   * Crashes of only the job's child process, and of a worker that holds several jobs. `after` describes the situation.
+   */
   otherCrashes: z.array(crashStepSchema.extend({ kind: z.enum(["child process", "several jobs"]) })).optional(),
   /** The columns and keys that differed after a crash without failing the run, and why. */
   ignored: z.array(z.object({ field: z.string(), reason: z.string() })).optional(),
@@ -149,7 +167,10 @@ export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Parti
 ];
 
 const workerTestSchema = z.object({
-  /** What one job did without any fault. `uncountedCalls` are reads, token requests and telemetry. Absent if the job did not succeed. */
+  /**
+   * What one job did without any fault. `uncountedCalls` are reads, token requests and telemetry. Absent if the job did
+   * not succeed.
+   */
   job: z
     .object({ calls: z.array(z.string()), uncountedCalls: z.array(z.string()), data: z.array(z.string()) })
     .optional(),
@@ -163,7 +184,10 @@ const workerTestSchema = z.object({
       outcome: z.string(),
       /** A measured limit of a pass, such as `gives up after about 30 s`. */
       detail: z.string().optional(),
-      /** The undeclared assumptions of the outcome, such as `mail.example honours the key`. They make the verdict UNKNOWN. */
+      /**
+       * The undeclared assumptions of the outcome, such as `mail.example honours the key`. They make the verdict
+       * UNKNOWN.
+       */
       conditions: z.array(z.string()).optional(),
     }),
   ),
@@ -191,12 +215,15 @@ export const appResultSchema = z.object({
       trial: z.int().optional(),
       fault: z.string().nullable().optional(),
       /**
-       * True if several trials overlapped and the history cannot attribute the finding to one fault. `trial` is then the first of
-       * them.
+       * True if several trials overlapped and the history cannot attribute the finding to one fault. `trial` is then
+       * the first of them.
        */
       isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
-      /** For a finding of a timed trial: how a job without a fault differs, the advice, and the user's code at the places in its evidence. */
+      /**
+       * For a finding of a timed trial: how a job without a fault differs, the advice, and the user's code at the
+       * places in its evidence.
+       */
       contrast: z.string().optional(),
       fix: z.string().optional(),
       sources: z.array(sourceExcerptSchema).optional(),
@@ -229,8 +256,8 @@ export const appResultSchema = z.object({
     unfinished: z.int(),
   }),
   /**
-   * The result of the test that delivers a job twice, which is stored in the subfolder `redeliver`. Its verdict and tolerated
-   * failures are also copied into this result.
+   * The result of the test that delivers a job twice, which is stored in the subfolder `redeliver`. Its verdict and
+   * tolerated failures are also copied into this result.
    */
   redelivery: singleSimulationResultSchema.optional(),
   /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
@@ -283,5 +310,8 @@ export const isOnlyStepped = ({ worker, trials = [] }: AppResult): boolean =>
 /** Whether an outside call, as the worker test names it, is an email over SMTP. */
 export const isMailCall = (name: string): boolean => name.startsWith("mail to ");
 
-/** The property that holds a worker test's coverage while a finding has the guarantee's name. A run without findings lacks it. */
+/**
+ * The property that holds a worker test's coverage while a finding has the guarantee's name. A run without findings
+ * lacks it.
+ */
 export const COVERAGE_BESIDE_FINDINGS = "each fault";

@@ -6,7 +6,10 @@ export type ShownFinding = Omit<Finding, "evidence" | "inherent"> & {
   evidence: readonly { atNs: number; round: number }[];
 };
 
-/** A root cause with its findings, explanation and fix. Several checks may detect the same cause. Reports show one card for each. */
+/**
+ * A root cause with its findings, explanation and fix. Several checks may detect the same cause. Reports show one card
+ * for each.
+ */
 export interface FailureCause {
   /** The affected lock or program. */
   arm: string;
@@ -30,7 +33,10 @@ export interface FailureCause {
 /** The name of a kind of finding in reports and documentation: `exclusion: expired hold`. */
 export const findingTag = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
 
-/** True if the diagnosis identifies the mistake. Any other diagnosis gives way to a cause that another finding or a rerun shows. */
+/**
+ * True if the diagnosis identifies the mistake. Any other diagnosis gives way to a cause that another finding or a
+ * rerun shows.
+ */
 export const isProvenCause = (diagnosis: Diagnosis | undefined): boolean =>
   diagnosis?.certainty === "proven" && !diagnosis.isObservation;
 
@@ -40,7 +46,10 @@ export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent"
 /** The finding tag for a lock that fails open: acquire succeeds without writing a Redis key. */
 export const GRANT_WITHOUT_KEY = "validity: no key";
 
-/** Tags for a grant without a matching Redis key. They describe one defect, and differ only in what else Redis held at the time. */
+/**
+ * Tags for a grant without a matching Redis key. They describe one defect, and differ only in what else Redis held at
+ * the time.
+ */
 export const KEYLESS_GRANT_TAGS: readonly string[] = [
   GRANT_WITHOUT_KEY,
   "validity: no majority",
@@ -48,13 +57,19 @@ export const KEYLESS_GRANT_TAGS: readonly string[] = [
   "validity: no OK",
 ];
 
-/** The root cause of all calls that hang because Redis did not answer. Only the fault's timing decides which call is hit. */
+/**
+ * The root cause of all calls that hang because Redis did not answer. Only the fault's timing decides which call is
+ * hit.
+ */
 export const MISSING_TIMEOUT = "hang: no timeout";
 
 /** The tag under which a root cause is accepted and compared. Findings that describe one defect share it. */
 export const nameRootCause = (tag: string): string => (KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag);
 
-/** Whether the same kind of wrong event begins both findings. They are then one defect, whichever properties they end in. */
+/**
+ * Whether the same kind of wrong event begins both findings. They are then one defect, whichever properties they end
+ * in.
+ */
 export const beginAlike = (...pair: [one: Beginning, other: Beginning]): boolean =>
   new Set(pair.map((finding) => nameRootCause(finding.beganWith ?? findingTag(finding)))).size === 1;
 
@@ -90,7 +105,8 @@ const isSameKeylessGrant = (one: ShownFinding, other: ShownFinding): boolean =>
   [one, other].every((finding) => KEYLESS_GRANT_TAGS.includes(findingTag(finding)));
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
-  // A judged finding has a `kind`, and records its cause in `causedBy`. Otherwise the finding's class supplies the possible causes.
+  // A judged finding has a `kind`, and records its cause in `causedBy`. Otherwise the finding's class supplies the
+  // possible causes.
   const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
   // Group only findings of the same lock, and never mix a failure that no lock can prevent with a real defect.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
@@ -111,7 +127,8 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   // Prefer the evidence of a mutual exclusion violation: the root finding's evidence may be a single command.
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? findingTag(root)}. `;
-  // A duplicate or lost update may come from a different incident than the displayed overlap, so use the overlap's diagnosis.
+  // A duplicate or lost update may come from a different incident than the displayed overlap, so use the overlap's
+  // diagnosis.
   const diagnosis =
     (OVERLAP_SYMPTOM_TAGS.includes(findingTag(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
   const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
@@ -144,8 +161,8 @@ interface CountedFinding {
 }
 
 /**
- * Joins the findings of several runs: one for each lock or program, check and class, with the sum of the counts and the first
- * evidence.
+ * Joins the findings of several runs: one for each lock or program, check and class, with the sum of the counts and the
+ * first evidence.
  */
 export function mergeFindingLists<Found extends CountedFinding>(lists: readonly (readonly Found[])[]): Found[] {
   const united = new Map<string, Found>();
@@ -157,12 +174,18 @@ export function mergeFindingLists<Found extends CountedFinding>(lists: readonly 
   return [...united.values()];
 }
 
-/** Makes a sentence of a text: with a capital letter at the start, unless the first word is a name, and with a full stop. */
+/**
+ * Makes a sentence of a text: with a capital letter at the start, unless the first word is a name, and with a full
+ * stop.
+ */
 export const toSentence = (text: string): string => withFullStop(capitalizeFirstWord(text));
 
 export const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
 
-/** Makes the first letter a capital, but only of a normal word: `redis://127.0.0.1`, `set-nx` and `worker:1` do not change. */
+/**
+ * Makes the first letter a capital, but only of a normal word: `redis://127.0.0.1`, `set-nx` and `worker:1` do not
+ * change.
+ */
 export function capitalizeFirstWord(text: string): string {
   return /^[a-z]+[,;]?(\s|$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;
 }

@@ -11,7 +11,9 @@ export const statusSchema = z.enum(["passed", "failed", "unknown", "interrupted"
 export const sourceExcerptSchema = z.object({
   /** `file:line`, relative to the run's working directory. */
   place: z.string(),
-  /** The source file's path relative to the Git repository. Absent if it is outside the repository, or in a dependency. */
+  /**
+   * The source file's path relative to the Git repository. Absent if it is outside the repository, or in a dependency.
+   */
   pathInRepository: z.string().optional(),
   /** The faults and the violation at this line, one sentence each. */
   notes: z.array(z.string()),

@@ -2,8 +2,8 @@
 const CONTEXT = 24;
 
 /**
- * Replaces the common prefix of two printed values with `…` if truncation at `limit` would hide their difference. Words before a
- * value are kept, as in `fra shows […3, 4]`.
+ * Replaces the common prefix of two printed values with `…` if truncation at `limit` would hide their difference. Words
+ * before a value are kept, as in `fra shows […3, 4]`.
  */
 export function elideCommonPrefix(one: string, other: string, limit: number): [string, string] {
   if (Math.max(one.length, other.length) <= limit) return [one, other];

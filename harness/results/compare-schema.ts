@@ -73,7 +73,10 @@ const comparedMetricSchema = z.object({
   /** The metric's value in each round or pair of rounds. */
   baseRounds: z.array(z.number()),
   headRounds: z.array(z.number()),
-  /** The metric's relative change, head / base - 1, with its 95 % interval. null: there are too few rounds for an interval. */
+  /**
+   * The metric's relative change, head / base - 1, with its 95 % interval. null: there are too few rounds for an
+   * interval.
+   */
   effect: z.number().nullable(),
   lo: z.number().nullable(),
   hi: z.number().nullable(),
@@ -82,7 +85,10 @@ const comparedMetricSchema = z.object({
   p: z.number().nullable(),
   /** The p-value after Holm's correction over all metrics that can fail the comparison. */
   pAdjusted: z.number().nullable(),
-  /** The smallest relative change that counts. It is higher for small values, because a change must also exceed an absolute floor. */
+  /**
+   * The smallest relative change that counts. It is higher for small values, because a change must also exceed an
+   * absolute floor.
+   */
   threshold: z.number(),
   verdict: metricVerdictSchema,
   note: z.string().nullable(),
@@ -91,22 +97,26 @@ const comparedMetricSchema = z.object({
   /** True: the metric looks worse, but it was not judged, or the difference is not significant. */
   looksWorse: z.boolean().optional(),
   /**
-   * How a timing from two stored lock runs allows for different machines. `reference`: the change is adjusted by each run's plain
-   * Redis round-trip time. `factor`: that time is missing, so only a slowdown too large for any machine difference fails.
+   * How a timing from two stored lock runs allows for different machines. `reference`: the change is adjusted by each
+   * run's plain Redis round-trip time. `factor`: that time is missing, so only a slowdown too large for any machine
+   * difference fails.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
   /** The comparison rule for a lock metric that is judged over the whole run instead of per round. */
   rule: z.enum(["exact", "count", "timing"]).optional(),
-  /** Each run's reference measurement, in the metric's unit: a plain Redis round trip, or the throughput without the lock. */
+  /**
+   * Each run's reference measurement, in the metric's unit: a plain Redis round trip, or the throughput without the
+   * lock.
+   */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
   /**
-   * The numbers by which the base and head values were normalized before comparing: their call or job counts, or each run's
-   * reference measurement.
+   * The numbers by which the base and head values were normalized before comparing: their call or job counts, or each
+   * run's reference measurement.
    */
   divisors: z.object({ base: z.number(), head: z.number() }).optional(),
   /**
-   * True if the metric's confidence interval is too wide to exclude the regression threshold, but suggests no regression. The
-   * comparison can still be conclusive.
+   * True if the metric's confidence interval is too wide to exclude the regression threshold, but suggests no
+   * regression. The comparison can still be conclusive.
    */
   isImprecise: z.boolean().optional(),
   /**
@@ -118,7 +128,10 @@ const comparedMetricSchema = z.object({
 
 const duplicatesSchema = z.object({ executed: z.int(), duplicated: z.int() });
 
-/** A lock's headline figures in the base or head run of a comparison. The fields have the same meaning as in a lock result. */
+/**
+ * A lock's headline figures in the base or head run of a comparison. The fields have the same meaning as in a lock
+ * result.
+ */
 const lockCardSchema = z.object({
   name: z.string(),
   withLock: duplicatesSchema,
@@ -211,13 +224,19 @@ export const compareResultSchema = z.object({
   differences: z.array(differenceSchema),
   /** True if base and head ran interleaved, so that their rounds form pairs. */
   paired: z.boolean(),
-  /** True if base and head both ran in virtual time with the same seed, so that machine speed cannot affect the comparison. */
+  /**
+   * True if base and head both ran in virtual time with the same seed, so that machine speed cannot affect the
+   * comparison.
+   */
   simulated: z.boolean().optional(),
   /** True if a run fell back to virtual time, so that speed was not compared. */
   lacksRedis: z.boolean().optional(),
   /** The numbers of base and head rounds that were compared, and the number needed to detect a regression. */
   rounds: z.object({ base: z.int(), head: z.int(), needed: z.int() }),
-  /** Whether a second batch of interleaved base and head rounds confirmed the regression. Null if there was no second batch. */
+  /**
+   * Whether a second batch of interleaved base and head rounds confirmed the regression. Null if there was no second
+   * batch.
+   */
   confirmed: z.boolean().nullable(),
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
@@ -228,7 +247,10 @@ export const compareResultSchema = z.object({
   locks: z.array(comparedLockSchema).optional(),
   /** The `--sweep` measurements of base and head, for the comparison's charts. */
   sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),
-  /** The result of `--calibrate`: how much each metric varies although nothing changed, and which threshold fits this machine. */
+  /**
+   * The result of `--calibrate`: how much each metric varies although nothing changed, and which threshold fits this
+   * machine.
+   */
   calibration: z
     .array(z.object({ name: z.string(), metric: z.string(), noise: z.number(), threshold: z.number() }))
     .optional(),

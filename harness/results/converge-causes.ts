@@ -1,5 +1,5 @@
-// Groups counterexamples by defect. Every step of a shrunk counterexample is necessary, so its faults and actions indicate the
-// cause.
+// Groups counterexamples by defect. Every step of a shrunk counterexample is necessary, so its faults and actions
+// indicate the cause.
 
 import type { FindingKey } from "../verdict/finding-key.ts";
 import { type ConvergeFailure, type ConvergeStep, failureCauseKey, type HarmedValue } from "./converge-schema.ts";
@@ -37,7 +37,10 @@ const STAGES: Partial<Record<HarmedValue["fate"], FindingKey["stage"]>> = {
   tie: "download",
 };
 
-/** Whether the harmed value got stuck before or after its upload. That tells two bugs with one symptom apart. Undefined if the messages do not show it. */
+/**
+ * Whether the harmed value got stuck before or after its upload. That tells two bugs with one symptom apart. Undefined
+ * if the messages do not show it.
+ */
 const findStage = ({ harm }: Pick<ConvergeFailure, "harm">): FindingKey["stage"] => harm && STAGES[harm.fate];
 
 /**
@@ -83,14 +86,15 @@ function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]):
 }
 
 /**
- * Whether two counterexamples show the same defect: `failure` needs the same actions and faults as `other`, or fails the same check
- * with a superset of them.
+ * Whether two counterexamples show the same defect: `failure` needs the same actions and faults as `other`, or fails
+ * the same check with a superset of them.
  */
 function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;
   const [stage, otherStage] = [findStage(failure), findStage(other)];
-  // A race between two calls on one device can erase a value at any stage, so the stage cannot tell two such races apart.
+  // A race between two calls on one device can erase a value at any stage, so the stage cannot tell two such races
+  // apart.
   const areBothRaces = [failure, other].every((one) => listNeeds(one).includes("overlap"));
   if (stage && otherStage && !areBothRaces) return stage === otherStage && needsAllOf(failure, other);
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));

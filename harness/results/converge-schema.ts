@@ -13,15 +13,17 @@ const convergeMessageSchema = z.object({
   to: z.int(),
 });
 
-/** A field in which two views differ, such as `[id="v1"].title`. A missing value means that the view lacks the field. */
+/**
+ * A field in which two views differ, such as `[id="v1"].title`. A missing value means that the view lacks the field.
+ */
 const viewChangeSchema = z.object({ place: z.string(), before: z.string().optional(), after: z.string().optional() });
 export type ViewChange = z.infer<typeof viewChangeSchema>;
 
 /** One step of a counterexample, with the state of its region after the step. */
 export const convergeStepSchema = z.object({
   /**
-   * The type of a counterexample step: `operation`, `clock`, `send`, `deliver`, `again`, `lose`, `cut`, `heal`, `restart`,
-   * `amnesia`, `collect`, `forward`, `exchange`, ...
+   * The type of a counterexample step: `operation`, `clock`, `send`, `deliver`, `again`, `lose`, `cut`, `heal`,
+   * `restart`, `amnesia`, `collect`, `forward`, `exchange`, ...
    */
   kind: z.string(),
   /** The number of the region where the step happens. For `cut` and `heal`, one end of the link. */
@@ -46,13 +48,18 @@ export const convergeStepSchema = z.object({
   clock: z.object({ wallMs: z.number(), l: z.number().optional(), c: z.number().optional() }).optional(),
   /** The replica's visible value after this step, as text. */
   value: z.string().optional(),
-  /** The first few fields of the replica's visible data that this step changed. Set only for applications, not for plain CRDTs. */
+  /**
+   * The first few fields of the replica's visible data that this step changed. Set only for applications, not for plain
+   * CRDTs.
+   */
   changes: z.array(viewChangeSchema).optional(),
   /** Why an operation or a message was refused. */
   refused: z.string().optional(),
   /** If this step is a server's reply, the index of the step whose write it acknowledges. */
   acknowledges: z.int().optional(),
-  /** True if the step's message explains the failure, so that an abridged timeline keeps it even if it changes no view. */
+  /**
+   * True if the step's message explains the failure, so that an abridged timeline keeps it even if it changes no view.
+   */
   isEvidence: z.boolean().optional(),
   /** True if the step shows what happened to the failure's harmed value. */
   isOnTrace: z.boolean().optional(),
@@ -99,8 +106,8 @@ const convergeFailureSchema = z.object({
   /** The source at which the failure was observed. */
   sources: z.array(sourceExcerptSchema).optional(),
   /**
-   * The application's actions and the faults that remain in the shrunk counterexample. `lacks` lists those absent even before
-   * shrinking.
+   * The application's actions and the faults that remain in the shrunk counterexample. `lacks` lists those absent even
+   * before shrinking.
    */
   needs: z.array(z.string()).optional(),
   lacks: z.array(z.string()).optional(),
@@ -119,18 +126,27 @@ const convergeFailureSchema = z.object({
   failedAt: z.int(),
   /** The number of the region that failed. */
   region: z.int(),
-  /** The region whose value differs from the failed region's. Set if the replicas diverged, but either value could be correct. */
+  /**
+   * The region whose value differs from the failed region's. Set if the replicas diverged, but either value could be
+   * correct.
+   */
   comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
-  /** For an application: the first few fields in which the wrong view (`after`) differs from the expected one (`before`). */
+  /**
+   * For an application: the first few fields in which the wrong view (`after`) differs from the expected one
+   * (`before`).
+   */
   differences: z.array(viewChangeSchema).optional(),
   /** Only read, by the migration, which turns it into `harm`. */
   undelivered: z
     .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
     .optional(),
   harm: harmedValueSchema.optional(),
-  /** The index and event of a step without which the run passes, and the first view that differs: `before` in that run, `after` in this one. */
+  /**
+   * The index and event of a step without which the run passes, and the first view that differs: `before` in that run,
+   * `after` in this one.
+   */
   contrast: z
     .object({
       step: z.int(),
@@ -168,7 +184,10 @@ const convergeLimitSchema = z.object({
   actions: z.int(),
 });
 
-/** How long replicas that differed took to agree after the network had healed. In a round, each replica syncs once with each peer. */
+/**
+ * How long replicas that differed took to agree after the network had healed. In a round, each replica syncs once with
+ * each peer.
+ */
 const agreementSchema = z.object({
   schedulesByRounds: z.record(z.string(), z.int()),
   /** The longest convergence time, in virtual ms. Only timers contribute, because messages arrive instantly. */
@@ -200,7 +219,9 @@ export const convergeCrdtSchema = z.object({
   speeds: z.array(z.number()).optional(),
   /** The regions that a write must wait for. Absent if writes are local. */
   writesWaitFor: z.string().optional(),
-  /** The faults that were skipped because the data type declares them unsupported, as with `survivesOldBackups: false`. */
+  /**
+   * The faults that were skipped because the data type declares them unsupported, as with `survivesOldBackups: false`.
+   */
   untested: z.array(z.string()).optional(),
   /**
    * The conditions that a pass would rest on, but that the data type does not declare. Each makes the verdict UNKNOWN.
@@ -233,7 +254,10 @@ export const convergeCrdtSchema = z.object({
       wrongThought: z.string(),
       caughtBy: z.array(z.string()),
       killed: z.boolean(),
-      /** The check that detected the deliberate defect, and the number of schedules that it took. Null if the defect went undetected. */
+      /**
+       * The check that detected the deliberate defect, and the number of schedules that it took. Null if the defect
+       * went undetected.
+       */
       oracle: z.string().nullable(),
       schedulesUntilFound: z.int().nullable(),
       /** The number of events in the shrunk counterexample. */
@@ -299,7 +323,10 @@ export type ConvergeResult = z.infer<typeof convergeResultSchema>;
 export const failureCauseKey = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
   `${oracle}/${about}`;
 
-/** Merges the coverage, schedule sizes, tolerated losses and convergence times of one data type's partial results, such as shards. */
+/**
+ * Merges the coverage, schedule sizes, tolerated losses and convergence times of one data type's partial results, such
+ * as shards.
+ */
 export function mergeCrdtCoverage(
   parts: readonly ConvergeCrdt[],
 ): Pick<ConvergeCrdt, "evidence" | "reached" | "limits" | "agreement"> {

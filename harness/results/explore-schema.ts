@@ -92,8 +92,8 @@ export const exploreResultSchema = z.object({
   defects: z.array(defectSchema),
   suspicions: z.array(suspicionSchema).optional(),
   /**
-   * How long each kind of fault may last before the lock fails. Empty if the lock fails even without faults, and incomplete if the
-   * search ran out of time.
+   * How long each kind of fault may last before the lock fails. Empty if the lock fails even without faults, and
+   * incomplete if the search ran out of time.
    */
   margins: z.array(marginSchema),
   warnings: z.array(warningSchema),

@@ -2,7 +2,9 @@ import { repairHdrHistogramHeader } from "../statistics/histogram.ts";
 import { listExportedLatencies } from "./lock-metrics.ts";
 import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
 
-/** HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep. */
+/**
+ * HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep.
+ */
 export const histogramLog = {
   name: "hlog",
   summary: "The latencies of a lock run as an HdrHistogram log, for plotting tools",
@@ -21,8 +23,8 @@ interface Interval {
 }
 
 /**
- * Formats an HdrHistogram log, with a line for each round and latency metric. Values are in ns, and the maximum is in ms, as the
- * format's tools expect by default.
+ * Formats an HdrHistogram log, with a line for each round and latency metric. Values are in ns, and the maximum is in
+ * ms, as the format's tools expect by default.
  */
 function writeHistogramLog(result: LockResult): string {
   const startedAt = new Date(result.startedAt);

@@ -6,8 +6,8 @@ import { parseResult, type Result } from "./result-schema.ts";
 // An HTML report embeds the result of each run, so that `harness compare` needs no other file.
 
 /**
- * Embeds a result in an HTML element as gzipped, base64-encoded JSON. Secrets are redacted first, because compression would hide
- * them from later redaction.
+ * Embeds a result in an HTML element as gzipped, base64-encoded JSON. Secrets are redacted first, because compression
+ * would hide them from later redaction.
  */
 export function embedResultInHtml(result: Result): string {
   return `<template data-result="${gzipSync(JSON.stringify(redactSecretsIn(result))).toString("base64")}"></template>`;

@@ -28,8 +28,8 @@ export interface AcceptedFinding extends FindingIdentity {
 }
 
 /**
- * Selects the known findings of these programs, locks or CRDTs. A program's command may contain secrets, so names are redacted as in
- * the known-findings file.
+ * Selects the known findings of these programs, locks or CRDTs. A program's command may contain secrets, so names are
+ * redacted as in the known-findings file.
  */
 export function selectAcceptedFindings(
   accepted: readonly AcceptedFinding[],
@@ -42,7 +42,10 @@ export function selectAcceptedFindings(
 
 const LOCK_COMMANDS: readonly string[] = ["lock", "explore"];
 
-/** An entry applies to its own command. A lock's root cause applies to both commands that test locks, because they share their checks. */
+/**
+ * An entry applies to its own command. A lock's root cause applies to both commands that test locks, because they share
+ * their checks.
+ */
 export const appliesTo = ({ command: own, cause }: AcceptedFinding, command: string): boolean =>
   own === command || (cause !== undefined && LOCK_COMMANDS.includes(own) && LOCK_COMMANDS.includes(command));
 
@@ -66,7 +69,10 @@ export const describeAffectedJobCount = ({ size }: FindingIdentity): string | un
 export const listNewFindings = (result: Result): IdentifiedFinding[] =>
   readFindingsAndCoverage(result)?.found.filter((found) => !matchesKnownFinding(result.known ?? [], found)) ?? [];
 
-/** Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail the run. */
+/**
+ * Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail
+ * the run.
+ */
 export function applyAcceptedFindings<Judged extends Result>(
   given: Judged,
   accepted: readonly AcceptedFinding[],
@@ -118,7 +124,10 @@ export function applyAcceptedFindings<Judged extends Result>(
   return { ...marked, status, statusReason: explainAllViolationsKnown(marked) };
 }
 
-/** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */
+/**
+ * Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a
+ * rare fault.
+ */
 function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly IdentifiedFinding[]): Warning[] {
   const narrow = entries.filter(({ faults }) => faults !== undefined);
   const hidden = found.filter((one) => one.faults?.length === 0 && !matchesKnownFinding(narrow, one));
@@ -133,8 +142,8 @@ function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly 
 }
 
 /**
- * Reduces findings to the fewest known-findings entries that cover them. All symptoms of one lock defect share an entry, named after
- * their cause.
+ * Reduces findings to the fewest known-findings entries that cover them. All symptoms of one lock defect share an
+ * entry, named after their cause.
  */
 export function toKnownFindingEntries(found: readonly IdentifiedFinding[]): IdentifiedFinding[] {
   const isCause = ({ kind, cause }: IdentifiedFinding): number => Number(kind === cause);
@@ -149,7 +158,10 @@ export function toKnownFindingEntries(found: readonly IdentifiedFinding[]): Iden
   );
 }
 
-/** A lock that changes its successor's key has one defect, however the lease was lost. Which fault shows it depends on the seed. */
+/**
+ * A lock that changes its successor's key has one defect, however the lease was lost. Which fault shows it depends on
+ * the seed.
+ */
 export const generalizeTrigger = (found: IdentifiedFinding): IdentifiedFinding =>
   ["ownership: deleted", "ownership: extended"].includes(found.cause ?? "") && followsFault(found, LOST_LEASE)
     ? { ...found, faults: [LOST_LEASE] }

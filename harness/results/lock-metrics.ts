@@ -1,4 +1,5 @@
-// Every metric of a lock run at a fixed rate. The terminal, the page, Markdown, the exports and `harness compare` all read this table.
+// Every metric of a lock run at a fixed rate. The terminal, the page, Markdown, the exports and `harness compare` all
+// read this table.
 
 import type { Proportion } from "../statistics/intervals.ts";
 import { sum } from "../statistics/sums.ts";
@@ -66,15 +67,18 @@ export interface CountMetric extends Metric<Proportion> {
 export interface LatencyMetric extends Metric<Latency> {
   kind: "latency";
   /**
-   * How to compare this latency across stored runs: relative to the PINGs sent after each `acquire` or `release`, or by its raw
-   * `median`. If absent, only `compare --run` tests the metric.
+   * How to compare this latency across stored runs: relative to the PINGs sent after each `acquire` or `release`, or by
+   * its raw `median`. If absent, only `compare --run` tests the metric.
    */
   rule?: "acquire" | "release" | "median";
   /** True if this latency should have one sample for every job. */
   isPerJob?: boolean;
   /** True to report the maximum latency instead of a percentile, because a single slow call can matter. */
   showsMaximum?: boolean;
-  /** The metric's name in `benchmark.json` and histogram logs. Absent for the rounds' latencies, which are exported per round. */
+  /**
+   * The metric's name in `benchmark.json` and histogram logs. Absent for the rounds' latencies, which are exported per
+   * round.
+   */
   exportName?: string;
 }
 
@@ -84,15 +88,18 @@ export interface RateMetric extends Metric<number> {
   unit: string;
 }
 
-/** A machine-independent metric, such as Redis commands per acquire. A comparison needs no statistical test to detect a rise. */
+/**
+ * A machine-independent metric, such as Redis commands per acquire. A comparison needs no statistical test to detect a
+ * rise.
+ */
 export interface MachineIndependentMetric extends Metric<number> {
   kind: "exact";
   unit: "ms" | "";
   /** The smallest increase that counts as a regression, in the metric's unit. */
   floor: number;
   /**
-   * The timing metric that this machine-independent cost affects. Raising that metric's `--threshold` also tolerates a rise in this
-   * cost.
+   * The timing metric that this machine-independent cost affects. Raising that metric's `--threshold` also tolerates a
+   * rise in this cost.
    */
   explains?: string;
   describeChange(head: string, base: string): string;
@@ -134,14 +141,14 @@ export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
   (sum(parts?.timeline ?? [], ({ loadMs }) => loadMs) || plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
 
 /**
- * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits those that are
- * still running. That count is used only if the backlog was not measured.
+ * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits
+ * those that are still running. That count is used only if the backlog was not measured.
  */
 function sustainedPerMin({ result, arm }: LockMeasurements): number {
   const { backlog, jobs } = arm;
   if (!backlog || (result.status === "interrupted" && !result.parts)) return arm.throughputPerMin;
-  // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the middle half of
-  // each round.
+  // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the
+  // middle half of each round.
   const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;
   return Math.min(begun, jobs.executed) / loadDurationMinutes(result);
 }
@@ -199,7 +206,8 @@ function costsOf(call: "acquire" | "release"): MachineIndependentMetric[] {
 
 function leakOf(resource: "timer" | "listener" | "connection", state: string): MachineIndependentMetric {
   const read = ({ latency }: LockMeasurements): number | undefined => latency?.leaks?.[`${resource}s`];
-  // Ignore small per-call averages. They come from one-time allocations, such as a pool or a shared timer, rather than from leaks.
+  // Ignore small per-call averages. They come from one-time allocations, such as a pool or a shared timer, rather than
+  // from leaks.
   const floor = 0.15;
   return {
     kind: "exact",
@@ -229,8 +237,8 @@ const bestCaseOf = (percentile: "p50" | "p99", threshold: number): BestCaseMetri
 });
 
 /**
- * The factor by which a call's cost grew from the first checkpoints to the last. Undefined if there are too few. It is the
- * smallest factor that two checkpoints at each end agree on, so that one disturbed checkpoint cannot raise it.
+ * The factor by which a call's cost grew from the first checkpoints to the last. Undefined if there are too few. It is
+ * the smallest factor that two checkpoints at each end agree on, so that one disturbed checkpoint cannot raise it.
  */
 export function estimateCostGrowth(costs: readonly number[]): number | undefined {
   // A cost that grows fast uses up the time after few checkpoints, and must not escape that way.
@@ -395,13 +403,14 @@ export const lockMetrics = {
     label: "Peak jobs/s",
     unit: "jobs/s",
     phase: "saturation",
-    // The no-lock reference cancels machine drift, but the lock's share of it still varies by about 5% from run to run, which a
-    // single run's confidence interval does not fully show.
+    // The no-lock reference cancels machine drift, but the lock's share of it still varies by about 5% from run to run,
+    // which a single run's confidence interval does not fully show.
     threshold: 0.1,
     read: ({ fullLoad }) => fullLoad?.jobsPerSecond,
     isOnScreen: always,
   },
-  // A busy machine has colder caches, which slows a lock library's code more than it slows a PING. These thresholds allow for that.
+  // A busy machine has colder caches, which slows a lock library's code more than it slows a PING. These thresholds
+  // allow for that.
   bestCaseMedian: bestCaseOf("p50", 0.3),
   bestCaseTail: bestCaseOf("p99", 1.5),
   growth: {
@@ -431,8 +440,8 @@ export const lockMetrics = {
     unit: "ms",
     phase: "virtual time",
     floor: 1,
-    // Use a wide regression threshold: many locks add random jitter to their retries, and an unrelated change can shift those random
-    // numbers.
+    // Use a wide regression threshold: many locks add random jitter to their retries, and an unrelated change can shift
+    // those random numbers.
     threshold: 0.75,
     isOptional: true,
     read: ({ costs }) => costs?.busyKeyWaitMs,

@@ -6,7 +6,10 @@ import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { defectSchema } from "./explore-schema.ts";
 import { lockTestSchema } from "./lock-tests.ts";
 
-/** A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge exactly. */
+/**
+ * A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge
+ * exactly.
+ */
 export const latencySchema = z.object({
   count: z.int(),
   p50Ms: z.number().nullable(),
@@ -22,7 +25,10 @@ export const LONG_JOB_DUPLICATE_CAUSE = "long job";
 export const UNKNOWN_CAUSE = "unknown";
 
 const jobCountsSchema = z.object({
-  /** The number of jobs, not of deliveries. It is the sum of executed, dropped and lost jobs, and of jobs that still waited at the end. */
+  /**
+   * The number of jobs, not of deliveries. It is the sum of executed, dropped and lost jobs, and of jobs that still
+   * waited at the end.
+   */
   offered: z.int(),
   executed: z.int(),
   /** The number of jobs whose side effect happened more than once. */
@@ -31,15 +37,18 @@ const jobCountsSchema = z.object({
   concurrentDuplicates: z.int(),
   /** Jobs whose second effect came after the first execution had ended. */
   sequentialDuplicates: z.int(),
-  /** Sequential duplicates that no lock can prevent. They follow a planned kill, or an acknowledgement whose outcome is unknown. */
+  /**
+   * Sequential duplicates that no lock can prevent. They follow a planned kill, or an acknowledgement whose outcome is
+   * unknown.
+   */
   inherentDuplicates: z.int(),
   /** Duplicate counts, keyed by the cause of the redelivery: `long job`, a fault's name, or `unknown`. */
   duplicatesByCause: z.record(z.string(), z.int()).optional(),
   /** duplicated / executed, 0 to 1. */
   duplicateRate: z.number(),
   /**
-   * The duplicate rate's 95% interval, from the variance between rounds. With one round or no duplicates, it assumes independent
-   * jobs. With no duplicates, it runs from 0 to the one-sided upper bound.
+   * The duplicate rate's 95% interval, from the variance between rounds. With one round or no duplicates, it assumes
+   * independent jobs. With no duplicates, it runs from 0 to the one-sided upper bound.
    */
   duplicateRate95: z.tuple([z.number(), z.number()]),
   /** The highest number of times that a single job's side effect occurred. */
@@ -49,7 +58,9 @@ const jobCountsSchema = z.object({
   /** Jobs dropped by policy (`--on-skip drop`). */
   dropped: z.int(),
   lost: z.int(),
-  /** Writes to a shared document that another job overwrote without reading them. Absent: the job writes no document. */
+  /**
+   * Writes to a shared document that another job overwrote without reading them. Absent: the job writes no document.
+   */
   lostUpdates: z.int().optional(),
   /** Rows to which two executions of one job wrote different values. Absent: the job is not idempotent. */
   harmedRows: z.int().optional(),
@@ -75,11 +86,16 @@ const contentionSchema = z.object({
    * in the meantime.
    */
   nextGrants: latencySchema,
-  /** How often several workers asked for a free key at the same time, and none got it. Only locks on several nodes have this. */
+  /**
+   * How often several workers asked for a free key at the same time, and none got it. Only locks on several nodes have
+   * this.
+   */
   splitVotes: z.int(),
   /** The Redis commands per lock hold, counted by lock token on the busiest node. null if commands were not traced. */
   commandsPerHold: z.object({ holds: z.int(), total: z.int(), most: z.int() }).nullable(),
-  /** Grants whose lease had already ended when acquire returned, because the worker was paused. No lock can notice this. */
+  /**
+   * Grants whose lease had already ended when acquire returned, because the worker was paused. No lock can notice this.
+   */
   unseenDeadGrants: z.int(),
   /** The longest time for which a server had a key that no worker held. null: there is no command trace. */
   longestOrphanMs: z.number().nullable(),
@@ -87,7 +103,9 @@ const contentionSchema = z.object({
 
 /** The figures on which the choice of a TTL rests. */
 const leaseFiguresSchema = z.object({
-  /** The longest time for which a holder went without acquiring, renewing or releasing its lock. The TTL must cover it. */
+  /**
+   * The longest time for which a holder went without acquiring, renewing or releasing its lock. The TTL must cover it.
+   */
   longestUnrenewedMs: z.number(),
   /** The times from a holder's crash until the next grant of its lock. */
   crashWait: latencySchema,
@@ -117,7 +135,10 @@ const hotKeyFiguresSchema = z.object({
   shareOfCeiling: z.number(),
   /** The hand-over latency: from a release call until an already waiting worker is granted the key. */
   handOver: latencySchema,
-  /** Jain's fairness index of the grants per worker: from 1/n (one worker got all) to 1 (equal shares). null if there were no grants. */
+  /**
+   * Jain's fairness index of the grants per worker: from 1/n (one worker got all) to 1 (equal shares). null if there
+   * were no grants.
+   */
   fairness: z.number().nullable(),
   /** The longest wait for a key during the load. A wait without a grant counts, too. */
   longestStarvationMs: z.number(),
@@ -138,8 +159,8 @@ const machineUsageSchema = z.object({
 /** Reference latencies: plain Redis round trips, which workers send right after each acquire and release. */
 export const referenceLatencySchema = z.object({
   /**
-   * The latency of plain Redis round trips sent right after acquires, excluding those during a pause or the burst of jobs that
-   * follows it.
+   * The latency of plain Redis round trips sent right after acquires, excluding those during a pause or the burst of
+   * jobs that follows it.
    */
   besideAcquire: latencySchema,
   besideRelease: latencySchema,
@@ -182,11 +203,14 @@ const armFiguresSchema = z.object({
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
   /**
-   * The acquire latency, excluding calls during an injected pause or the burst of jobs that follows it. If `acquireInBursts` is
-   * absent, bursts are included here.
+   * The acquire latency, excluding calls during an injected pause or the burst of jobs that follows it. If
+   * `acquireInBursts` is absent, bursts are included here.
    */
   acquireOutsideFaults: latencySchema,
-  /** Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested its lock. */
+  /**
+   * Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested
+   * its lock.
+   */
   acquireInBursts: latencySchema.optional(),
   /** The latency of completed release calls. */
   release: latencySchema.optional(),
@@ -224,7 +248,10 @@ export const seriesPointSchema = z.object({
   /** When the first few of those executions began, in ms since the round's load began. */
   duplicatesAtMs: z.array(z.number()).optional(),
   acquireP50Ms: z.number().nullable(),
-  /** The acquire latency's p90 and p99 in this time bucket. Null with too few samples: p90 needs 100, and p99 needs 1,000. */
+  /**
+   * The acquire latency's p90 and p99 in this time bucket. Null with too few samples: p90 needs 100, and p99 needs
+   * 1,000.
+   */
   acquireP90Ms: z.number().nullable(),
   acquireP99Ms: z.number().nullable(),
   acquireMaxMs: z.number().nullable(),
@@ -242,7 +269,9 @@ const acquirePointsSchema = z.object({
 
 const roundFiguresSchema = armFiguresSchema.extend({
   round: z.int(),
-  /** The start of the round's load, in ns since the start of the run. The times of faults and series count from here. */
+  /**
+   * The start of the round's load, in ns since the start of the run. The times of faults and series count from here.
+   */
   loadStartNs: z.int().optional(),
 });
 
@@ -254,7 +283,10 @@ const armSchema = armFiguresSchema.extend({
   changedDefaults: z.array(changedDefaultSchema).optional(),
   /** The TTL of a queue's built-in lock. Absent for other locks, which use the plan's TTL. */
   ttlMs: z.number().optional(),
-  /** The longest TTL that the lock sent to Redis. null if the lock picks its own TTL and none was observed. Absent if not recorded. */
+  /**
+   * The longest TTL that the lock sent to Redis. null if the lock picks its own TTL and none was observed. Absent if
+   * not recorded.
+   */
   givenTtlMs: z.number().nullable().optional(),
   /** Whether the lock sent a wall-clock timestamp in any Redis command. Absent if commands were not traced. */
   sendsTimeOfDay: z.boolean().optional(),
@@ -280,7 +312,10 @@ export const SWEPT_OPTIONS = [
 
 export const isSweptUnderFaults = (of: SweptOption): boolean => !LOAD_OPTIONS.some((option) => option === of);
 
-/** The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second, and a time in ms. */
+/**
+ * The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second, and a time
+ * in ms.
+ */
 const sweepPointSchema = armFiguresSchema.extend({
   ...armSchema.pick({ name: true, lock: true, role: true, givenTtlMs: true, rounds: true }).shape,
   value: z.number(),
@@ -301,7 +336,9 @@ const chosenTtlSchema = z.object({
   arm: z.string(),
   /** The shortest safe TTL among those that were tried. null if none was safe, or the lock sets its own. */
   ttlMs: z.number().nullable(),
-  /** How many jobs from other seeds then ran with that TTL, or else with the longest one. Only they decide the verdict. */
+  /**
+   * How many jobs from other seeds then ran with that TTL, or else with the longest one. Only they decide the verdict.
+   */
   confirmedJobs: z.int(),
 });
 
@@ -313,7 +350,10 @@ export const sweepSchema = z.object({
   knees: z.array(kneeSchema).optional(),
   /** The TTL that each lock needs. Present only for `--sweep ttl` without values. */
   ttls: z.array(chosenTtlSchema).optional(),
-  /** The value of the swept option whose plan, history and detailed results are stored. Other values keep only their metrics. */
+  /**
+   * The value of the swept option whose plan, history and detailed results are stored. Other values keep only their
+   * metrics.
+   */
   stored: z.number().optional(),
 });
 
@@ -330,7 +370,10 @@ export const faultRecordSchema = z.object({
   plannedForMs: z.number().optional(),
   injectedAtMs: z.number().nullable(),
   healedAtMs: z.number().nullable(),
-  /** Only for faults that end a server: when workers got locks again, in ms since the injection. null: not within the round. */
+  /**
+   * Only for faults that end a server: when workers got locks again, in ms since the injection. null: not within the
+   * round.
+   */
   grantsAgainAfterMs: z.number().nullable().optional(),
   /** Why the fault could not be injected or healed. The run is then unknown. */
   error: z.string().optional(),
@@ -366,7 +409,9 @@ const adviceSchema = z.object({
   /** The suggested TTL: 1.5 times the longest time for which a holder went without a renewal, rounded up. */
   suggestedTtlMs: z.number().nullable(),
   lockWorthIt: z.object({
-    /** The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap. */
+    /**
+     * The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap.
+     */
     product: z.number().nullable(),
     /** The mean job time in seconds, multiplied by the jobs per second on one key. */
     productPerKey: z.number().nullable(),
@@ -380,10 +425,15 @@ const adviceSchema = z.object({
   roundsForComparison: z.int(),
 });
 
-/** A trial: an extra round that tests a lock in a harder failure case. Its failures are listed in the result's findings. */
+/**
+ * A trial: an extra round that tests a lock in a harder failure case. Its failures are listed in the result's findings.
+ */
 const trialSchema = z.object({
   scenario: z.string(),
-  /** The defect found in virtual time that this extra round replays. The verdict `broke` means that it reproduced on real processes. */
+  /**
+   * The defect found in virtual time that this extra round replays. The verdict `broke` means that it reproduced on
+   * real processes.
+   */
   defect: z.object({ tag: z.string(), title: z.string() }).optional(),
   arm: z.string(),
   round: z.int(),
@@ -399,7 +449,10 @@ const trialSchema = z.object({
   doubt: z.string().optional(),
   /** How often a worker got a key that another worker had held before. */
   takeOvers: z.int(),
-  /** How often a worker kept running a job after its lock had expired and passed to another worker. No lock can prevent this. */
+  /**
+   * How often a worker kept running a job after its lock had expired and passed to another worker. No lock can prevent
+   * this.
+   */
   outlivedLeases: z.int(),
   /** Jobs that ran twice because a worker outlived its lease. */
   ranTwice: z.int(),
@@ -429,8 +482,8 @@ const exploredLockSchema = z.object({
 });
 
 /**
- * Throughput samples, in jobs per second, from short time slices that alternate with and without the lock on the same workers.
- * Slices with the same index ran back to back.
+ * Throughput samples, in jobs per second, from short time slices that alternate with and without the lock on the same
+ * workers. Slices with the same index ran back to back.
  */
 const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
 
@@ -462,12 +515,18 @@ const timedCallsSchema = z.object({
   reference: referenceLatencySchema,
 });
 
-/** The time of one acquire and release without jitter or contention, from each call's best time in several identical passes. */
+/**
+ * The time of one acquire and release without jitter or contention, from each call's best time in several identical
+ * passes.
+ */
 const bestCaseCostSchema = z.object({
   /** The number of calls in each pass. */
   calls: z.int(),
   passes: z.int(),
-  /** False if all passes used one instance of the lock, so that its slow calls may not have recurred at the same position. */
+  /**
+   * False if all passes used one instance of the lock, so that its slow calls may not have recurred at the same
+   * position.
+   */
   hasFreshCopies: z.boolean(),
   p50Ms: z.number(),
   /** Absent if the lock is too slow for enough calls. */
@@ -480,14 +539,18 @@ const bestCaseCostSchema = z.object({
 
 /** What one instance of a lock costs when it stays in use. */
 const longUseSchema = z.object({
-  /** The processor time for which recurring work blocks the event loop. Absent for a very slow lock, and outside Linux. */
+  /**
+   * The processor time for which recurring work blocks the event loop. Absent for a very slow lock, and outside Linux.
+   */
   stallMs: z.number().optional(),
   callsPerCheckpoint: z.int(),
   /** The processor time of an acquire and release at each checkpoint, as a multiple of that of two PINGs. */
   costs: z.array(z.number()),
 });
 
-/** The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs. */
+/**
+ * The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs.
+ */
 export const latencyBenchmarkSchema = timedCallsSchema.extend({
   arm: z.string(),
   /** Acquires per second, for all workers together. */
@@ -500,9 +563,13 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   lastingFailure: z.string().optional(),
   /** Missing writes and leftover keys. Present only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
-  /** The benchmark's calls, split into consecutive slices of equal length. Their spread shows how noisy the machine was. */
+  /**
+   * The benchmark's calls, split into consecutive slices of equal length. Their spread shows how noisy the machine was.
+   */
   slices: z.array(timedCallsSchema),
-  /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */
+  /**
+   * A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing.
+   */
   underPause: z
     .object({
       pauseMs: z.number(),
@@ -528,7 +595,8 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     })
     .optional(),
   /**
-   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's JavaScript lock.
+   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's
+   * JavaScript lock.
    */
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
   /** Absent on the user's own servers without `--allow-saturation`. */
@@ -564,7 +632,10 @@ const lockCostsSchema = z.object({
   arm: z.string(),
   acquire: callCostSchema,
   release: callCostSchema,
-  /** The mean time for which a caller still waits after its key was released. Absent: the lock does not wait for a busy key. */
+  /**
+   * The mean time for which a caller still waits after its key was released. Absent: the lock does not wait for a busy
+   * key.
+   */
   busyKeyWaitMs: z.number().optional(),
 });
 
@@ -578,7 +649,10 @@ const benchmarkCrashSchema = z.object({
 /** How a worker avoids repeating a finished job. The `plain` handler relies on the lock alone. */
 const handlerSchema = z.enum(["redelivery check", "done marker", "plain"]);
 
-/** One job that ran twice: without a lock, or under a lock without the "already done?" check. Times are ms since its first delivery. */
+/**
+ * One job that ran twice: without a lock, or under a lock without the "already done?" check. Times are ms since its
+ * first delivery.
+ */
 const duplicateExampleSchema = z.object({
   arm: z.string(),
   job: z.string(),
@@ -662,14 +736,18 @@ export const lockResultSchema = z.object({
   bounds: z.array(boundsSchema),
   advice: adviceSchema,
   /**
-   * How many duplicate jobs the "already done?" check prevented without a lock (`byLook`), and how many more each lock prevented
-   * (`byLock`).
+   * How many duplicate jobs the "already done?" check prevented without a lock (`byLook`), and how many more each lock
+   * prevented (`byLock`).
    */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
-  /** Duplicate counts for the same jobs and faults without the "already done?" check. They do not affect the verdict. */
+  /**
+   * Duplicate counts for the same jobs and faults without the "already done?" check. They do not affect the verdict.
+   */
   plainHandler: z.array(z.object({ arm: z.string(), executed: z.int(), duplicated: z.int() })).optional(),
   duplicateExample: duplicateExampleSchema.optional(),
-  /** The extra rounds that test harder failure cases. Absent if there were none, as when the user specifies the faults. */
+  /**
+   * The extra rounds that test harder failure cases. Absent if there were none, as when the user specifies the faults.
+   */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
   /** The peak jobs per second of each lock and baseline, with a saturated queue, empty jobs and no faults. */

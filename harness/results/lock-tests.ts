@@ -11,13 +11,18 @@ export const lockTestSchema = z.object({
   /** One of `LOCK_TESTS`. Any text is accepted, so that a later version can add a test. */
   name: z.string(),
   arm: z.string(),
-  /** Why the test was skipped: an option such as `--faults none`, or a fact about the lock. Absent if the test is part of the run. */
+  /**
+   * Why the test was skipped: an option such as `--faults none`, or a fact about the lock. Absent if the test is part
+   * of the run.
+   */
   skipped: z.string().optional(),
 });
 
 export type LockTest = z.infer<typeof lockTestSchema>;
 
-/** Names the skipped tests by reason: `trials, search (--skip-tests); throughput (--redis)`. Empty if none was skipped. */
+/**
+ * Names the skipped tests by reason: `trials, search (--skip-tests); throughput (--redis)`. Empty if none was skipped.
+ */
 export function formatSkippedTests(tests: readonly LockTest[] = []): string {
   const lockCount = new Set(tests.map(({ arm }) => arm)).size;
   const byReason = Map.groupBy(tests, ({ skipped = "" }) => skipped);

@@ -3,7 +3,10 @@ import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
-/** The verdict for one lock in one failure scenario. `unknown` means that a situation that the scenario requires did not occur. */
+/**
+ * The verdict for one lock in one failure scenario. `unknown` means that a situation that the scenario requires did not
+ * occur.
+ */
 export const matrixCellVerdictSchema = z.enum(["held", "broke", "hung", "unknown", "not-applicable"]);
 
 /** An injected fault's time span, for a timeline chart. Times are in ns since the start of the run. */
@@ -24,7 +27,9 @@ const matrixCellSchema = z.object({
   broke: z.int(),
   durationMs: z.number(),
   evidence: z.array(findingSchema),
-  /** The injected faults, except those that lasted the whole round. Absent if the lock had no findings in this scenario. */
+  /**
+   * The injected faults, except those that lasted the whole round. Absent if the lock had no findings in this scenario.
+   */
   faults: z.array(faultTimeSpanSchema).optional(),
   replay: z.string(),
 });

@@ -5,7 +5,9 @@ import { basename, dirname, isAbsolute, relative, resolve, sep } from "node:path
 
 const isInside = (folder: string, path: string): boolean => relative(folder, path).split(sep)[0] !== "..";
 
-/** Makes the paths of a plan's modules relative to the project. Modules outside the project keep their absolute paths. */
+/**
+ * Makes the paths of a plan's modules relative to the project. Modules outside the project keep their absolute paths.
+ */
 export function withRelativeModulePaths<Plan>(plan: Plan, project: string, runFolder: string): Plan {
   // Results outside the project could not lead back to it.
   if (!isInside(project, runFolder)) return plan;
@@ -41,7 +43,9 @@ export function findMovedModule(path: string): string | undefined {
 const listFoldersAbove = (path: string): string[] =>
   dirname(path) === path ? [] : [dirname(path), ...listFoldersAbove(dirname(path))];
 
-/** Changes the `path` of every `ModuleRef` in a plan. A module's `options` are the user's data, and stay as they are. */
+/**
+ * Changes the `path` of every `ModuleRef` in a plan. A module's `options` are the user's data, and stay as they are.
+ */
 function mapModulePaths<Value>(value: Value, change: (path: string) => string): Value {
   if (Array.isArray(value)) return value.map((item) => mapModulePaths(item, change)) as Value;
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;

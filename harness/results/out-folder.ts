@@ -21,7 +21,10 @@ export function refuseUnwritableFolder(folder: string): void {
   }
 }
 
-/** Describes an ownership mismatch for the "cannot be written to" error. Uses numeric ids, because containers often lack user names. */
+/**
+ * Describes an ownership mismatch for the "cannot be written to" error. Uses numeric ids, because containers often lack
+ * user names.
+ */
 function whose(folder: string): string {
   const [owner, self] = [statSync(folder).uid, process.getuid?.()];
   return self === undefined || owner === self ? "" : `: it belongs to user ${owner}, and this process is user ${self}`;

@@ -9,7 +9,9 @@ export const timelineEntrySchema = z.object({
   atMs: z.number(),
   /** The process that this timeline entry belongs to, or `test` for the simulation's own code. */
   process: z.string(),
-  /** `command`: the server executes a command. `reply`: the process reads the reply. `life`: a process starts or exits. */
+  /**
+   * `command`: the server executes a command. `reply`: the process reads the reply. `life`: a process starts or exits.
+   */
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
   text: z.string(),
   reply: z.string().optional(),
@@ -34,15 +36,20 @@ export const faultScheduleSchema = z.strictObject({
   faults: z.array(commandFaultSchema),
   /** Selects the workload or trial to run, if the simulation offers several. */
   trial: z.array(z.string()).optional(),
-  /** The tables and columns that `--tests` excludes from comparisons. If absent, a replay runs all tests to identify them. */
+  /**
+   * The tables and columns that `--tests` excludes from comparisons. If absent, a replay runs all tests to identify
+   * them.
+   */
   bookkeeping: z.array(z.string()).optional(),
   /** The wall clock at the start, ms since the Unix epoch, with a fraction. Absent: the simulation's own start. */
   startMs: z.number().nonnegative().max(8e15).optional(),
-  /** The event budget beyond which a process counts as stuck in a busy loop. If absent, a replay does not count events. */
+  /**
+   * The event budget beyond which a process counts as stuck in a busy loop. If absent, a replay does not count events.
+   */
   budget: z.strictObject({ events: z.number().positive(), eventsPerSecond: z.number().positive() }).optional(),
   /**
-   * True if a request that is load-balanced over simulated processes (`group.fetch`) waits for a process that is still starting. If
-   * absent, a replay skips that process.
+   * True if a request that is load-balanced over simulated processes (`group.fetch`) waits for a process that is still
+   * starting. If absent, a replay skips that process.
    */
   waitsForStarts: z.boolean().optional(),
   /** True if HTTP clients use keep-alive, as in Node. If absent, a replay opens a new connection for each request. */
@@ -84,11 +91,14 @@ const counterexampleSchema = z.object({
 
 /** One shard's search progress, which is needed to merge shards. */
 const shardProgressSchema = z.object({
-  /** A hash of the fault-free run and the enabled faults. Equal hashes show that shards divided up the same single-fault schedules. */
+  /**
+   * A hash of the fault-free run and the enabled faults. Equal hashes show that shards divided up the same single-fault
+   * schedules.
+   */
   fingerprint: z.string(),
   /**
-   * The shard's remaining work: the indexes of the command patterns, and of the individual commands, at which faults are still to be
-   * injected.
+   * The shard's remaining work: the indexes of the command patterns, and of the individual commands, at which faults
+   * are still to be injected.
    */
   kindsLeft: z.array(z.int()),
   commandsLeft: z.array(z.int()),
@@ -141,7 +151,9 @@ export const singleSimulationResultSchema = z.object({
       /** The number of distinct command patterns. Commands that differ only in ids and values count as one. */
       kinds: z.int(),
       kindsCovered: z.int(),
-      /** The number of distinct pairs of consecutive commands across all schedules, which approximates branch coverage. */
+      /**
+       * The number of distinct pairs of consecutive commands across all schedules, which approximates branch coverage.
+       */
       branches: z.int(),
     })
     .optional(),
@@ -159,7 +171,10 @@ export const singleSimulationResultSchema = z.object({
     })
     .optional(),
   counterexample: counterexampleSchema.optional(),
-  /** Additional findings, most severe first, if the search continued after a violation. `folder` is relative to the run folder. */
+  /**
+   * Additional findings, most severe first, if the search continued after a violation. `folder` is relative to the run
+   * folder.
+   */
   further: z.array(counterexampleSchema.extend({ folder: z.string().regex(/^finding-\d+$/) })).optional(),
   /** The shard that this run searched, with a zero-based `index`. Present only with `--shard`. */
   shard: shardSchema.optional(),
@@ -171,7 +186,10 @@ export const singleSimulationResultSchema = z.object({
 
 /** The result of `harness explore FILE`, and of a replay of its counterexample. */
 export const simulationResultSchema = singleSimulationResultSchema.extend({
-  /** For a run of several simulations: each one's result and subfolder. In the combined property table, `arm` names the simulation. */
+  /**
+   * For a run of several simulations: each one's result and subfolder. In the combined property table, `arm` names the
+   * simulation.
+   */
   simulations: z
     .array(singleSimulationResultSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) }))
     .optional(),

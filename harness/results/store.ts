@@ -45,8 +45,8 @@ export interface RunFolder {
   /** Writes a plan, by default as plan.json, and returns the SHA-256 of its text in hex. */
   writePlan(plan: object, file?: string): { file: string; sha256: string };
   /**
-   * Writes result.json. The file is never incomplete. A run can call this several times. After the first time, `latest` is a link to this
-   * folder.
+   * Writes result.json. The file is never incomplete. A run can call this several times. After the first time, `latest`
+   * is a link to this folder.
    */
   writeResult(result: Result): void;
   /** Atomically writes a file in the run folder, with secrets redacted. */
@@ -134,7 +134,10 @@ function runFolder(path: string, id: string, latest: LatestLink, project?: strin
   };
 }
 
-/** The text of a result, for result.json and for `--json`. @throws ZodError if the result does not fit the schema, for example because of NaN */
+/**
+ * The text of a result, for result.json and for `--json`. @throws ZodError if the result does not fit the schema, for
+ * example because of NaN
+ */
 export function serializeResult(result: Result): string {
   return `${JSON.stringify(resultSchema.parse(redactSecretsIn(result)), null, 1)}\n`;
 }
@@ -227,8 +230,8 @@ interface Round {
 }
 
 /**
- * The text of a plan, for plan.json and for `--dry-run --json`. The same plan always gives the same text. The plan of a lock run is long, so
- * each arrival and each trial has only one line.
+ * The text of a plan, for plan.json and for `--dry-run --json`. The same plan always gives the same text. The plan of a
+ * lock run is long, so each arrival and each trial has only one line.
  */
 export function serializePlan(withSecrets: object): string {
   const plan = withSecretPlaceholders(withSecrets);

@@ -36,13 +36,16 @@ export interface FindingsAndCoverage {
   subjects: readonly string[];
   found: readonly IdentifiedFinding[];
   /**
-   * Whether this run injected a finding's faults and checked its property. Only then is the finding's absence meaningful.
+   * Whether this run injected a finding's faults and checked its property. Only then is the finding's absence
+   * meaningful.
    * @param origin the run that produced the finding
    */
   hasTried(finding: FindingIdentity & Pick<IdentifiedFinding, "foundAfter">, origin?: Result): boolean;
 }
 
-/** Extracts a result's findings and coverage. Undefined for result kinds whose findings cannot be matched across runs. */
+/**
+ * Extracts a result's findings and coverage. Undefined for result kinds whose findings cannot be matched across runs.
+ */
 export function readFindingsAndCoverage(result: Result): FindingsAndCoverage | undefined {
   switch (result.kind) {
     case "simulation":
@@ -67,8 +70,9 @@ export function identifyCounterexample(
   { property, kind: ownKind, alike = [], schedule, message, foundAfter }: SimulationCounterexample,
   { simulation: subject, isWarm }: SimulationResult,
 ): IdentifiedFinding[] {
-  // A scenario's finding on real processes is identified by its actions or HTTP route, whichever fault exposes it first. A finding
-  // with neither, such as a crash, is identified by its faults, or accepting it would cover the whole service.
+  // A scenario's finding on real processes is identified by its actions or HTTP route, whichever fault exposes it
+  // first. A finding with neither, such as a crash, is identified by its faults, or accepting it would cover the whole
+  // service.
   const faults = isWarm && ownKind !== undefined ? undefined : uniqueFaultNames(schedule.faults);
   return [ownKind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter }));
 }
@@ -95,13 +99,13 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
           (kind?.split(" + ") ?? []).every(isTested)
         );
       }
-      // Only a passing search shows that a finding is gone, because a failing one stops early. Property names are not matched, since
-      // editing an assertion renames it.
+      // Only a passing search shows that a finding is gone, because a failing one stops early. Property names are not
+      // matched, since editing an assertion renames it.
       if (status !== "passed" || result.mode !== "search") return false;
       const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));
       if (faults.length > 0 && !(struck ?? [covered?.faults]).some(isEnough)) return false;
-      // To show that a finding is gone, this search must get as far as the one that found it, or cover every command pattern,
-      // because a fault causes failures only at some commands.
+      // To show that a finding is gone, this search must get as far as the one that found it, or cover every command
+      // pattern, because a fault causes failures only at some commands.
       const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
       const other = others.find((one) => others.length === 1 || one.simulation === subject);
       // Schedule numbers are not comparable if either search was sharded.
@@ -160,7 +164,8 @@ function readApp(result: AppResult): FindingsAndCoverage {
       const mayBeExcused = limits.some((limit) => limit.property === property);
       const hasStruck = (name: string) => {
         const own = trials.filter(({ fault }) => fault === name);
-        // A fault counts as tested only if it hit every process role in at least one attempt. Attempts that miss are retried.
+        // A fault counts as tested only if it hit every process role in at least one attempt. Attempts that miss are
+        // retried.
         const isHit = ({ role }: (typeof own)[number]) => own.some((one) => one.struck && one.role === role);
         return own.length > 0 && own.every((trial) => isHit(trial) && !(mayBeExcused && trial.harm === "limit"));
       };
@@ -169,7 +174,10 @@ function readApp(result: AppResult): FindingsAndCoverage {
   };
 }
 
-/** Lists the findings of the violated properties: one per recorded incident or, without incidents, one per finding class. */
+/**
+ * Lists the findings of the violated properties: one per recorded incident or, without incidents, one per finding
+ * class.
+ */
 function keyByClass({ properties = [], findings }: Result): IdentifiedFinding[] {
   const ofRow = (row: Property): IdentifiedFinding[] => {
     if (row.state !== "violated") return [];
@@ -219,7 +227,9 @@ function listLockFindings(result: LockResult): IdentifiedFinding[] {
     .map((found) => withSize(found, result));
 }
 
-/** Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect. */
+/**
+ * Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect.
+ */
 function withSize(found: IdentifiedFinding, result: LockResult): IdentifiedFinding {
   const arm = result.arms.find(({ name }) => name === found.subject);
   const { read } = found.kind?.startsWith("lost work") ? lockMetrics.lost : lockMetrics.duplicates;

@@ -17,11 +17,17 @@ export const adviseTtlMs = (unrenewedMs: number): number => roundTtlUpMs(TTL_MAR
 /** Writes an advised TTL as the value of `--ttl`. */
 export const formatAdvisedTtl = (ttlMs: number): string => formatDurationMs(roundTtlUpMs(ttlMs));
 
-/** The duplicates that a lock could have prevented. A job whose worker crashes before the acknowledgement runs again with any TTL. */
+/**
+ * The duplicates that a lock could have prevented. A job whose worker crashes before the acknowledgement runs again
+ * with any TTL.
+ */
 export const countPreventableDuplicates = ({ jobs }: Pick<SweepPoint, "jobs">): number =>
   jobs.duplicated - jobs.inherentDuplicates;
 
-/** The TTL that one step of a sweep calls for. It depends on the step's own TTL if the lock derives its renewal interval from that. */
+/**
+ * The TTL that one step of a sweep calls for. It depends on the step's own TTL if the lock derives its renewal interval
+ * from that.
+ */
 export const adviseTtlForStepMs = ({ leases }: SweepPoint): number | undefined =>
   leases && adviseTtlMs(leases.longestUnrenewedMs);
 

@@ -13,8 +13,9 @@ import type { RunResult } from "./result-schema.ts";
 import { assembleSweep } from "./sweep.ts";
 
 /**
- * Makes one result from several runs of one configuration, with one round for each run. The base or head of `harness compare --run`
- * is such a result. The results of `matrix`, `explore` and `app` have no rounds. For them, this is the first run.
+ * Makes one result from several runs of one configuration, with one round for each run. The base or head of
+ * `harness compare --run` is such a result. The results of `matrix`, `explore` and `app` have no rounds. For them, this
+ * is the first run.
  */
 export function mergeRunsAsRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
@@ -117,8 +118,8 @@ function statusOf(runs: readonly [RunResult, ...RunResult[]]): { status: Status;
 }
 
 /**
- * Merges lock runs that differ only in their seeds. Distributions and counts are exact. Start delays are omitted, because results
- * store only their percentiles.
+ * Merges lock runs that differ only in their seeds. Distributions and counts are exact. Start delays are omitted,
+ * because results store only their percentiles.
  */
 function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
   const [first] = runs;

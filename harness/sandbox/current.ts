@@ -7,7 +7,9 @@ export interface SandboxSettings {
   folder: string;
   /** The process that the user started, which stays outside. */
   ownerPid: number;
-  /** `private`: a network namespace. `guarded`: the guard refuses what the run does not serve. `host`: `--network host`. */
+  /**
+   * `private`: a network namespace. `guarded`: the guard refuses what the run does not serve. `host`: `--network host`.
+   */
   network: "private" | "guarded" | "host";
   /** `layered`: writes go to overlays that are thrown away. `guarded`: the guard refuses them. */
   files: "layered" | "guarded";
@@ -62,7 +64,10 @@ export const isInPrivateNetwork = (): boolean => currentSandbox()?.network === "
 /** Whether the user's code is kept from every server that the user did not name. */
 export const isNetworkIsolated = (): boolean => (currentSandbox()?.network ?? "host") !== "host";
 
-/** Tells the guard about a server of the run that no Node process has bound. @param endpoint `host:port`, or a socket's path */
+/**
+ * Tells the guard about a server of the run that no Node process has bound. @param endpoint `host:port`, or a socket's
+ * path
+ */
 export function allowRunServer(endpoint: string): void {
   const folder = currentSandbox()?.folder;
   if (folder) writeFileSync(join(folder, SANDBOX_FILES.servers, encodeURIComponent(endpoint)), "");

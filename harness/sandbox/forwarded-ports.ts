@@ -1,5 +1,6 @@
-// Lets the endpoints that the user named into a private network. A socket stays in the network in which it was opened, so the process
-// inside listens and hands its listeners to the process outside, which connects their clients to the user's server.
+// Lets the endpoints that the user named into a private network. A socket stays in the network in which it was opened,
+// so the process inside listens and hands its listeners to the process outside, which connects their clients to the
+// user's server.
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { connect, createServer, isIP, Server, type Socket } from "node:net";

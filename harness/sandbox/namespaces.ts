@@ -17,7 +17,8 @@ function listLaunchers(hasPrivateNetwork: boolean): NamespaceLauncher[] {
     user: ["--user", ...mapping, "--keep-caps"],
     last: WITHOUT_CAPABILITIES,
   });
-  // Root in a container may need a user namespace too. Map root to `nobody` there, because PostgreSQL refuses to run as root.
+  // Root in a container may need a user namespace too. Map root to `nobody` there, because PostgreSQL refuses to run as
+  // root.
   const owners =
     process.getuid?.() === 0
       ? [{ user: [], last: [] }, asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)]

@@ -1,4 +1,5 @@
-// The one launcher of the user's code: it starts a process of Holdfast in a new sandbox. All that this process starts inherits it.
+// The one launcher of the user's code: it starts a process of Holdfast in a new sandbox. All that this process starts
+// inherits it.
 import { accessSync, chmodSync, constants, copyFileSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -29,7 +30,10 @@ export interface SandboxPolicy {
   protected: readonly string[];
   /** The entries of a writable folder that must stay as they are, by their real paths. */
   frozen?: readonly string[];
-  /** Whether the user may change the project while the sandbox runs. An overlay would keep showing the old files, so they are read-only instead. */
+  /**
+   * Whether the user may change the project while the sandbox runs. An overlay would keep showing the old files, so
+   * they are read-only instead.
+   */
   followsProject?: boolean;
   /** Files that the run must be able to write. They are real only if there is no layer. */
   scratchFiles: readonly string[];
@@ -139,7 +143,8 @@ function makeLayerStore(supervisor: Supervisor, temporary: string): string {
 
 function makeFolder(supervisor: Supervisor, temporary: string): string {
   const folder = makeSupervisedTempFolder(supervisor, temporary);
-  // Under root, PostgreSQL and some programs switch to another user, who needs a temporary folder too, but may not list it.
+  // Under root, PostgreSQL and some programs switch to another user, who needs a temporary folder too, but may not list
+  // it.
   const isRoot = process.getuid?.() === 0;
   const share = (name: string, mode: number) => isRoot && chmodSync(join(folder, name), mode);
   share("", 0o1733);
@@ -151,7 +156,10 @@ function makeFolder(supervisor: Supervisor, temporary: string): string {
   return folder;
 }
 
-/** A forwarded port accepts every connection. So a server that is down is not forwarded, and its clients get their usual error. */
+/**
+ * A forwarded port accepts every connection. So a server that is down is not forwarded, and its clients get their usual
+ * error.
+ */
 async function keepReachable(endpoints: readonly ForwardedEndpoint[]): Promise<ForwardedEndpoint[]> {
   const sockets = await Promise.all(endpoints.map(reach));
   return endpoints.filter((_, at) => sockets[at]?.destroy());

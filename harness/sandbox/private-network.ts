@@ -1,4 +1,5 @@
-// The shell script that prepares a network namespace. It has only a loopback device, so nothing in it can reach an address outside.
+// The shell script that prepares a network namespace. It has only a loopback device, so nothing in it can reach an
+// address outside.
 import { existsSync, writeFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
-// Starts the user's programs inside the sandbox. No other code may start one: see the import rule `only-launchers-start-processes`.
+// Starts the user's programs inside the sandbox. No other code may start one: see the import rule
+// `only-launchers-start-processes`.
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { delimiter, join } from "node:path";
 import type { Options } from "execa";
@@ -41,7 +42,10 @@ export function requireIsolation(
     );
 }
 
-/** Whether a command, with the npm scripts that it may run, starts nothing but Node. A single word is a line for the shell. */
+/**
+ * Whether a command, with the npm scripts that it may run, starts nothing but Node. A single word is a line for the
+ * shell.
+ */
 export function runsOnlyNode(command: readonly string[], cwd: string): boolean {
   const path = [join(cwd, "node_modules/.bin"), process.env.PATH].join(delimiter);
   const [line = "", ...scripts] = includeNpmScripts([command.join(" ")], cwd);

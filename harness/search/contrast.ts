@@ -1,8 +1,11 @@
-// Compares a failing run with the nearest run that passes. Where they first differ is evidence, and needs no rule about causes.
+// Compares a failing run with the nearest run that passes. Where they first differ is evidence, and needs no rule about
+// causes.
 
 /** One step of a run, in a form that is equal in two runs unless they behave differently. */
 export interface ComparedStep {
-  /** The process, replica or job. Steps are compared only within one actor, so that their interleaving is no difference. */
+  /**
+   * The process, replica or job. Steps are compared only within one actor, so that their interleaving is no difference.
+   */
   actor: string;
   action: string;
   outcome: string;

@@ -19,8 +19,8 @@ export interface SearchOptions {
   /** The search's budget of CPU time, summed over all cores. */
   timeMs: number;
   /**
-   * Whether the user set `--time`. The default time limit is ignored if `schedules` is set, and never ends the search before each
-   * fault has been tried at each kind of command.
+   * Whether the user set `--time`. The default time limit is ignored if `schedules` is set, and never ends the search
+   * before each fault has been tried at each kind of command.
    */
   isTimeGiven: boolean;
   /** The number of schedules to run. This and `faults` override the options in the simulation's own file. */

@@ -1,7 +1,10 @@
 import { formatCountWithNoun } from "../core/words.ts";
 import type { FaultCoverage } from "./strategy.ts";
 
-/** The name of the property that is reported as not tested if a search ends before it has tried each fault at each kind of command. */
+/**
+ * The name of the property that is reported as not tested if a search ends before it has tried each fault at each kind
+ * of command.
+ */
 export const FAULT_COVERAGE_PROPERTY = "each fault at each kind of command";
 
 type Kinds = Pick<FaultCoverage, "kinds" | "kindsCovered">;
@@ -28,5 +31,7 @@ export function estimateTimeOption(schedules: number, spent: { schedules: number
   return `--time ${Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000))}s`;
 }
 
-/** The safety factor for a suggested `--time`, because the remaining schedules may be slower than the completed ones. */
+/**
+ * The safety factor for a suggested `--time`, because the remaining schedules may be slower than the completed ones.
+ */
 const TIME_MARGIN = 1.5;

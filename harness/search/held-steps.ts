@@ -10,15 +10,17 @@ const WAITING_MS = 5;
 const MAX_STEPS_OF_A_KIND = 3;
 
 interface Step extends SeenCommand {
-  /** The command, with the one before it and the one after it. The next command shows what the worker made of the reply. */
+  /**
+   * The command, with the one before it and the one after it. The next command shows what the worker made of the reply.
+   */
   context: string;
   /** True if the process waits after this command, so that no later request marks the gap behind it. */
   isLast: boolean;
 }
 
 /**
- * Lists one hold for each event and step. Holding a request opens the gap between two commands. Holding the last reply before a wait
- * opens the gap in which a worker can miss a notification.
+ * Lists one hold for each event and step. Holding a request opens the gap between two commands. Holding the last reply
+ * before a wait opens the gap in which a worker can miss a notification.
  * @param commands the commands of the control run, in order
  */
 export function listHeldSteps(commands: readonly SeenCommand[], events: readonly OrdinaryEvent[]): CommandFault[] {
@@ -27,7 +29,8 @@ export function listHeldSteps(commands: readonly SeenCommand[], events: readonly
     const hold = (name: CommandFault["name"], chosen: readonly Step[]): CommandFault[] =>
       chosen.map(({ at }) => ({ name, at, ms: SHORT_FAULT_MS, meanwhile }));
     if (meanwhile !== "add-job") return hold("delay-request", sampleSteps(steps, 1));
-    // Whether an added job collides with a step can depend on the time and on earlier jobs, so each request gets a second try.
+    // Whether an added job collides with a step can depend on the time and on earlier jobs, so each request gets a
+    // second try.
     const beforeWaits = steps.filter(({ isLast }) => isLast);
     return [...hold("delay-request", sampleSteps(steps, 2)), ...hold("delay-reply", sampleSteps(beforeWaits, 1))];
   });

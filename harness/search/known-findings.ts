@@ -20,10 +20,15 @@ export interface ScheduleRun<Run> {
   run: Run;
 }
 
-/** Known findings, which the search skips. To check that a violation really is the known one, its schedule is rerun without each of the known finding's faults. */
+/**
+ * Known findings, which the search skips. To check that a violation really is the known one, its schedule is rerun
+ * without each of the known finding's faults.
+ */
 export class KnownFindings<Run extends ScheduleRunResult> {
   readonly keys: FindingKey[];
-  /** The findings that this search has already reported. Later violations match them by cause, regardless of the faults. */
+  /**
+   * The findings that this search has already reported. Later violations match them by cause, regardless of the faults.
+   */
   private readonly reported = new Set<FindingKey>();
   private readonly occurred = new Map<FindingKey, MatchedKnownFinding>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
@@ -92,7 +97,10 @@ export class KnownFindings<Run extends ScheduleRunResult> {
     this.baseline = undefined;
   }
 
-  /** True if a schedule stopped at a violation that has since been added to the known findings, so that its result is stale. */
+  /**
+   * True if a schedule stopped at a violation that has since been added to the known findings, so that its result is
+   * stale.
+   */
   isOutdated({ violation, struck }: ScheduleRunResult): boolean {
     return (
       violation !== undefined &&

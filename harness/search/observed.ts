@@ -8,7 +8,9 @@ import type { Warning } from "../verdict/warnings.ts";
 import type { Violation } from "./properties.ts";
 import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts";
 
-/** Identifies a command that the program under test sent, such as a Redis command, with the time at which it was sent. */
+/**
+ * Identifies a command that the program under test sent, such as a Redis command, with the time at which it was sent.
+ */
 export type TimedCommand = CommandPlace & { atMs: number };
 
 /** A request to run one schedule, with the options that control what is recorded. */
@@ -17,20 +19,20 @@ export interface ScheduleRunRequest {
   /** True if every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
   /**
-   * True if a request to a group of processes skips one that is still starting, instead of waiting for it. Older stored schedules
-   * need this to replay.
+   * True if a request to a group of processes skips one that is still starting, instead of waiting for it. Older stored
+   * schedules need this to replay.
    */
   skipsStarting?: boolean | undefined;
   /**
-   * True if each simulated HTTP request opens a new connection, which a closed port resets. Schedules stored before keep-alive was
-   * simulated need this to replay.
+   * True if each simulated HTTP request opens a new connection, which a closed port resets. Schedules stored before
+   * keep-alive was simulated need this to replay.
    */
   closesHttp?: boolean | undefined;
   /** True if all undeclared Redis addresses map to one server, as in 0.2.0. Needed to replay stored schedules. */
   joinsAddresses?: boolean | undefined;
   /**
-   * What to record. `commands`: every command, TTL and timeout. `timeline`: all events too. Default: only the data that guides the
-   * search.
+   * What to record. `commands`: every command, TTL and timeout. `timeline`: all events too. Default: only the data that
+   * guides the search.
    */
   keeps?: "commands" | "timeline" | undefined;
   /** True: add source locations to timeline entries. This captures a stack trace for every promise. */
@@ -43,7 +45,10 @@ export interface ScheduleRunRequest {
   ignoresError?: boolean | undefined;
   /** The CPU time limit after which the run is abandoned. */
   mostCpuMs?: number | undefined;
-  /** The command order of an earlier run, which this run reproduces. Virtual time then uses the packet latency of real processes. */
+  /**
+   * The command order of an earlier run, which this run reproduces. Virtual time then uses the packet latency of real
+   * processes.
+   */
   follows?: readonly TimedCommand[] | undefined;
   /** Extra settings for a race condition scenario (`TestRunSettings`). They are opaque to the search. */
   hints?: unknown;
@@ -56,8 +61,8 @@ export interface VerdictCaveats {
   /** The properties that these warnings leave untested. */
   untested?: { name: string; message: string }[];
   /**
-   * Failures that are reported as not guaranteed instead of failing the run. With `needsExample`, the report adds the faults of the
-   * shortest schedule that caused one.
+   * Failures that are reported as not guaranteed instead of failing the run. With `needsExample`, the report adds the
+   * faults of the shortest schedule that caused one.
    */
   limits: (Limit & { needsExample?: boolean })[];
   assumptions: Assumption[];
@@ -68,13 +73,19 @@ export interface VerdictCaveats {
 /** An alternative workload that a simulation can run. A schedule selects it by naming it in its `trial` field. */
 export interface AlternativeWorkload {
   name: string;
-  /** Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement mid-workload. */
+  /**
+   * Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement
+   * mid-workload.
+   */
   aimsAt: "new kinds" | "statements" | "steps";
   /** With `steps`, no fault is injected. Each step is held instead, while one of these events happens. */
   events?: readonly OrdinaryEvent[];
 }
 
-/** The result of running a simulation under one fault schedule: any violation, the faults injected, and the commands sent. */
+/**
+ * The result of running a simulation under one fault schedule: any violation, the faults injected, and the commands
+ * sent.
+ */
 export interface ScheduleRunResult {
   /** Credentials observed in the run's requests, which the reporting process must also redact. */
   seenSecrets?: string[] | undefined;
@@ -94,8 +105,8 @@ export interface ScheduleRunResult {
   remarks?: VerdictCaveats | undefined;
   violation?: Violation | undefined;
   /**
-   * The violations that did not fail this run because they match known findings, each with the names of the faults injected before
-   * it.
+   * The violations that did not fail this run because they match known findings, each with the names of the faults
+   * injected before it.
    */
   passedOver?: (Violation & { faults: string[] })[] | undefined;
   /** True if a known violation forced the run to end early. */
@@ -112,11 +123,16 @@ export interface ScheduleRunResult {
   checked: string[];
   /** The evidence that each property was tested. A search sums it over all runs. */
   support?: Record<string, PropertyEvidence> | undefined;
-  /** For each condition that the simulation expects to be true in some schedule (`sim.sometimes`), whether it was true in this one. */
+  /**
+   * For each condition that the simulation expects to be true in some schedule (`sim.sometimes`), whether it was true
+   * in this one.
+   */
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */
   crashes: string[];
-  /** The commands that the program sent after the last injected fault. The search may add another fault at any of them. */
+  /**
+   * The commands that the program sent after the last injected fault. The search may add another fault at any of them.
+   */
   commands: SeenCommand[];
   times?: ObservedTimeouts | undefined;
   /** True if a process has connected to Redis, even if it sent no command while faults could strike. */
@@ -125,11 +141,14 @@ export interface ScheduleRunResult {
   shape: number;
   timeline?: RecordedTimeline | undefined;
   /**
-   * True if a request waited for a process that was still starting. The run would then differ under the older behavior, which skips
-   * such processes.
+   * True if a request waited for a process that was still starting. The run would then differ under the older behavior,
+   * which skips such processes.
    */
   hasWaitedForStart?: boolean | undefined;
-  /** Whether the program works when it is tried on real processes instead of in the simulation. Undefined if that was not determined. */
+  /**
+   * Whether the program works when it is tried on real processes instead of in the simulation. Undefined if that was
+   * not determined.
+   */
   works?: boolean | undefined;
   endMs: number;
 }

@@ -8,7 +8,9 @@ interface ReorderableCommand {
   traits?: readonly CommandTrait[] | undefined;
 }
 
-/** When commands are delayed to reverse their order, they arrive this far apart, which is more than a few round trips. */
+/**
+ * When commands are delayed to reverse their order, they arrive this far apart, which is more than a few round trips.
+ */
 const GAP_MS = 10;
 const LOOKS_AHEAD = 200;
 

@@ -9,7 +9,10 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
   return { cpuMs: (user + system) / 1e3, ...outcome };
 }
 
-/** A search's budget, as CPU time or as a number of schedules. The systematic schedules that precede the random ones may exceed it. */
+/**
+ * A search's budget, as CPU time or as a number of schedules. The systematic schedules that precede the random ones may
+ * exceed it.
+ */
 export type SearchBudget =
   | {
       timeMs: number;
@@ -22,7 +25,10 @@ export type SearchBudget =
 
 export interface SearchProgress {
   phase: "searching" | "shrinking" | "measuring margins" | "running sequential baselines" | "confirming";
-  /** The number of schedules searched so far. Excludes reruns that minimize a failure or measure how much delay a lock tolerates. */
+  /**
+   * The number of schedules searched so far. Excludes reruns that minimize a failure or measure how much delay a lock
+   * tolerates.
+   */
   schedules: number;
   cpuMs: number;
   budget: SearchBudget;
@@ -40,8 +46,8 @@ export interface SearchDriver<Schedule, Outcome> {
 }
 
 /**
- * How many schedules a search generates ahead of their results. It is fixed, so that a seed gives the same search on any number of
- * cores.
+ * How many schedules a search generates ahead of their results. It is fixed, so that a seed gives the same search on
+ * any number of cores.
  */
 export const SCHEDULE_LOOKAHEAD = 48;
 

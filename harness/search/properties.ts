@@ -20,22 +20,28 @@ export interface Violation {
   atMs: number;
   /** Orders the findings of one search: 0 is the most severe. Default: 0. */
   rank?: number | undefined;
-  /** Strings that identify the affected job (`own`) and all other jobs, so that the report's timeline can focus on the affected one. */
+  /**
+   * Strings that identify the affected job (`own`) and all other jobs, so that the report's timeline can focus on the
+   * affected one.
+   */
   jobs?: { own: string[]; others: string[] } | undefined;
   /** The time span that the report's timeline excerpt is limited to. Default: the whole run. */
   span?: { fromMs: number; untilMs: number } | undefined;
   /** The suspected causes. A violation that has all causes of an earlier finding is a duplicate of it. */
   causes?: string[] | undefined;
   /**
-   * For a race condition scenario: the database tables and external hosts whose state was wrong (`harmed`), and all that were
-   * written. The report's timeline is filtered by them.
+   * For a race condition scenario: the database tables and external hosts whose state was wrong (`harmed`), and all
+   * that were written. The report's timeline is filtered by them.
    */
   subjects?: { harmed: string[]; written: string[] } | undefined;
 }
 
 const assertions = new Map<string, string>();
 
-/** The innermost user `file:line` in a stack trace. Source maps are not applied, because the location identifies a property. */
+/**
+ * The innermost user `file:line` in a stack trace. Source maps are not applied, because the location identifies a
+ * property.
+ */
 export function findUserSourceLocation(stack: string | undefined): string | undefined {
   const frame = parseStackFrames(stack).find(({ file }) => !findPackageOfFile(file));
   return frame && `${frame.file}:${frame.line}`;

@@ -33,14 +33,14 @@ export function memoizeBySchedule<Schedule, Outcome>(run: (schedule: Schedule) =
 }
 
 /**
- * When a failing schedule is minimized, fault durations are reduced only to these round numbers. An exact minimum would not
- * reproduce on real processes.
+ * When a failing schedule is minimized, fault durations are reduced only to these round numbers. An exact minimum would
+ * not reproduce on real processes.
  */
 const ROUND_MS = [1, 10, 100, 1e3, 1e4, 1e5, 1e6].flatMap((unit) => [10, 20, 50].map((step) => step * unit));
 
 /**
- * Yields shrink candidates: first with one fault removed, then with one fault repeated less often or cut to about a tenth or half of
- * its duration.
+ * Yields shrink candidates: first with one fault removed, then with one fault repeated less often or cut to about a
+ * tenth or half of its duration.
  */
 export function* listFaultShrinkCandidates<Fault extends Pick<CommandFault, "ms" | "times">>(
   faults: readonly Fault[],

@@ -3,7 +3,9 @@ import { type CommandFaultName, SEARCH_FAULTS } from "../contracts/search-faults
 
 const DELAYS = ["delay-request", "delay-reply"] as const;
 
-/** For each fault, the simpler faults that have part of its effect. The relation has no cycles, so shrinking terminates. */
+/**
+ * For each fault, the simpler faults that have part of its effect. The relation has no cycles, so shrinking terminates.
+ */
 const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
   partition: DELAYS,
   refuse: ["reset", "delay-request"],
@@ -15,7 +17,8 @@ const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
 };
 
 /**
- * Yields shrink candidates: first with two consecutive faults merged into one delay, then with one fault replaced by a simpler kind.
+ * Yields shrink candidates: first with two consecutive faults merged into one delay, then with one fault replaced by a
+ * simpler kind.
  * @param allowed the faults enabled for the search; candidates use no others
  * @param longestMs the duration of a delay that lasts until faults are healed
  */

@@ -2,7 +2,10 @@ import type { Shard } from "../results/shards.ts";
 
 export const SINGLE_SHARD: Shard = { index: 0, count: 1 };
 
-/** Yields one shard's items, distributed round-robin. The starting shard rotates, so that no shard always gets the same command. */
+/**
+ * Yields one shard's items, distributed round-robin. The starting shard rotates, so that no shard always gets the same
+ * command.
+ */
 export function* selectForShard<Item>({ index, count }: Shard, items: Iterable<Item>): Generator<Item, undefined> {
   let position = 0;
   for (const item of items) {

@@ -23,14 +23,20 @@ export interface SeenCommand extends ZonedRunTime {
   at: CommandPlace;
   /** Groups the commands that the same line of code sends, in any process. */
   kind: string;
-  /** Approximates a code branch, for coverage guidance: the command's kind, the preceding command, and what its Lua script did. */
+  /**
+   * Approximates a code branch, for coverage guidance: the command's kind, the preceding command, and what its Lua
+   * script did.
+   */
   branch: string;
-  /** True if the command's process only adds jobs. Such a command may be held for an ordinary event, but no fault hits it. */
+  /**
+   * True if the command's process only adds jobs. Such a command may be held for an ordinary event, but no fault hits
+   * it.
+   */
   isOfProducer?: boolean | undefined;
   traits?: readonly CommandTrait[] | undefined;
   /**
-   * The text of an SQL statement. For a Redis command, `words` has the arguments instead. Both are recorded only for race condition
-   * scenarios.
+   * The text of an SQL statement. For a Redis command, `words` has the arguments instead. Both are recorded only for
+   * race condition scenarios.
    */
   sql?: string | undefined;
   words?: readonly string[] | undefined;
@@ -40,7 +46,10 @@ export interface SeenCommand extends ZonedRunTime {
   isSerializable?: boolean | undefined;
   /** For an SQL statement outside a transaction: whether a race condition test can pause it before it commits. */
   autocommit?: Autocommit | undefined;
-  /** How many rows an SQL statement wrote, according to PostgreSQL's command tag. Recorded only for race condition scenarios. */
+  /**
+   * How many rows an SQL statement wrote, according to PostgreSQL's command tag. Recorded only for race condition
+   * scenarios.
+   */
   rowCount?: number | undefined;
 }
 
@@ -61,12 +70,15 @@ const MAX_DRAWS = 100;
 const MAX_TARGETS = 2_000;
 const MAX_PLACES = 50;
 /**
- * Once each fault has been tried at each kind of command, every Nth schedule tests a date change, by setting the clock so that
- * midnight falls on a command.
+ * Once each fault has been tried at each kind of command, every Nth schedule tests a date change, by setting the clock
+ * so that midnight falls on a command.
  */
 const MIDNIGHT_EVERY = 15;
 
-/** The fault durations to try: a short one, one just above each of the shortest TTLs and timeouts, and the whole injection window. */
+/**
+ * The fault durations to try: a short one, one just above each of the shortest TTLs and timeouts, and the whole
+ * injection window.
+ */
 export function chooseFaultDurationsMs({ ttlsMs, timeoutsMs, windowMs }: ObservedTimeouts): number[] {
   const shortest = (timesMs: readonly number[]) =>
     timesMs
@@ -81,7 +93,9 @@ export function chooseFaultDurationsMs({ ttlsMs, timeoutsMs, windowMs }: Observe
   return lengths;
 }
 
-/** Expands faults into their variants, such as durations, ordered so that every fault appears once before any repeats. */
+/**
+ * Expands faults into their variants, such as durations, ordered so that every fault appears once before any repeats.
+ */
 export function listFaultVariants(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
   const longestMs = Math.max(...lengthsMs);
   const ofName = (name: CommandFaultName): FaultVariant[] => {
@@ -130,7 +144,9 @@ interface Target {
   places: { schedule: FaultSchedule; at: CommandPlace }[];
 }
 
-/** Fault coverage: how many of the fault-free run's commands, and kinds of commands, have been tested with every fault. */
+/**
+ * Fault coverage: how many of the fault-free run's commands, and kinds of commands, have been tested with every fault.
+ */
 export interface FaultCoverage {
   faults: CommandFaultName[];
   variants: number;
@@ -147,7 +163,10 @@ interface SystematicSchedule {
   command: SeenCommand;
 }
 
-/** Chooses the schedules of a search. The first pass injects each fault at one command of each kind. After it, the remaining single faults alternate with combinations. */
+/**
+ * Chooses the schedules of a search. The first pass injects each fault at one command of each kind. After it, the
+ * remaining single faults alternate with combinations.
+ */
 export class FaultSearchStrategy {
   private readonly random: RandomStream;
   private readonly variants: readonly FaultVariant[];
@@ -156,13 +175,13 @@ export class FaultSearchStrategy {
   private readonly singles: Iterator<SystematicSchedule, undefined>;
   private readonly midnights: Iterator<SystematicSchedule, undefined>;
   /**
-   * The command that each non-random schedule targets. `isFirst` marks the initial schedules, which try each fault at each kind of
-   * command.
+   * The command that each non-random schedule targets. `isFirst` marks the initial schedules, which try each fault at
+   * each kind of command.
    */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
   /**
-   * How many single-fault schedules have yet to run for each command. `leftAtKind` counts the initial schedules for each kind of
-   * command. Entries are removed at zero.
+   * How many single-fault schedules have yet to run for each command. `leftAtKind` counts the initial schedules for
+   * each kind of command. Entries are removed at zero.
    */
   private readonly leftAtCommand = new Map<SeenCommand, number>();
   private readonly leftAtKind = new Map<string, number>();
@@ -177,8 +196,8 @@ export class FaultSearchStrategy {
   private readonly seed: number;
   private drawn = 0;
   /**
-   * True once the initial schedules, which try each fault at each kind of command, have all been handed out. Some may still be
-   * running.
+   * True once the initial schedules, which try each fault at each kind of command, have all been handed out. Some may
+   * still be running.
    */
   isFirstPassDrawn = false;
 
@@ -212,8 +231,8 @@ export class FaultSearchStrategy {
     // Faults that apply to every command find the most bugs, so they run first.
     const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
     const special = aimed.filter((one) => !general.includes(one));
-    // Some faults apply only to certain commands. Try each of them once early, so that its later schedules can be shortened if it
-    // sends the program into a busy loop.
+    // Some faults apply only to certain commands. Try each of them once early, so that its later schedules can be
+    // shortened if it sends the program into a busy loop.
     const [scouts = [], ...others] = groupByOccurrence(
       [...selectForShard(shard, this.eachAtEach(special, 0, 1))],
       ({ schedule }) => writeFault(schedule.faults[0]!),
@@ -248,7 +267,8 @@ export class FaultSearchStrategy {
   }
 
   /**
-   * Updates coverage after a schedule has run, and remembers the code branches that it reached as places for further faults.
+   * Updates coverage after a schedule has run, and remembers the code branches that it reached as places for further
+   * faults.
    * @param commands the commands sent after its last fault
    */
   learn(schedule: FaultSchedule, commands: readonly SeenCommand[]): void {
@@ -329,8 +349,8 @@ export class FaultSearchStrategy {
   }
 
   /**
-   * Remembers a schedule, and returns false if it was generated before. Schedules are deterministic, so repeating one would add
-   * nothing.
+   * Remembers a schedule, and returns false if it was generated before. Schedules are deterministic, so repeating one
+   * would add nothing.
    */
   private isNew(schedule: FaultSchedule): boolean {
     const text = JSON.stringify(schedule);
@@ -339,7 +359,10 @@ export class FaultSearchStrategy {
     return true;
   }
 
-  /** Picks a strategy for combining faults at random, with weights measured by `npm run soak -- depth`. An exhausted strategy yields to the others. */
+  /**
+   * Picks a strategy for combining faults at random, with weights measured by `npm run soak -- depth`. An exhausted
+   * strategy yields to the others.
+   */
   private combine(): FaultSchedule | undefined {
     const way = this.random.float();
     if (way < 0.3) return this.repeats.next();
@@ -349,8 +372,8 @@ export class FaultSearchStrategy {
   }
 
   /**
-   * Yields a single-fault schedule per fault variant and command, for occurrences `from` to `until` of each kind of command (0 is
-   * the first).
+   * Yields a single-fault schedule per fault variant and command, for occurrences `from` to `until` of each kind of
+   * command (0 is the first).
    */
   private *eachAtEach(
     aimed: readonly { variant: FaultVariant; turns: SeenCommand[][] }[],
@@ -376,8 +399,8 @@ export class FaultSearchStrategy {
   }
 
   /**
-   * Coverage-guided step: adds a fault at the least-tried code branch, including branches that only a fault reaches, such as
-   * recovery code.
+   * Coverage-guided step: adds a fault at the least-tried code branch, including branches that only a fault reaches,
+   * such as recovery code.
    */
   private guided(): FaultSchedule {
     const cost = ({ tries, depth }: Target) => tries * (1 + depth);

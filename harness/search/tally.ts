@@ -12,7 +12,10 @@ const MAX_CRASHES = 3;
 /** The size of the largest fault combination to record. Larger combinations are too numerous to store. */
 const MAX_COMBINED_FAULTS = 3;
 
-/** Accumulates the results of all schedules of one simulation, to report each property as passed, violated or not tested. */
+/**
+ * Accumulates the results of all schedules of one simulation, to report each property as passed, violated or not
+ * tested.
+ */
 export class SearchResultAggregator {
   schedules = 0;
   /** Element N counts the schedules in which N faults were injected. */
@@ -28,7 +31,10 @@ export class SearchResultAggregator {
   /** For each property with a known violation, the first message. */
   private readonly known = new Map<string, string>();
   private hasBeenCutShort = false;
-  /** The warnings to report, keyed by what they are about. Only the first for each key is kept, because many schedules repeat them. */
+  /**
+   * The warnings to report, keyed by what they are about. Only the first for each key is kept, because many schedules
+   * repeat them.
+   */
   private readonly warningsBySubject = new Map<string, Warning>();
   readonly masked = new Set<string>();
 
@@ -37,7 +43,10 @@ export class SearchResultAggregator {
     return [...this.faultCombinations.values()];
   }
 
-  /** The distinct failures that are reported as not guaranteed, each with the shortest fault sequence that caused it, if known. */
+  /**
+   * The distinct failures that are reported as not guaranteed, each with the shortest fault sequence that caused it, if
+   * known.
+   */
   get limits(): readonly Limit[] {
     return this.seenLimits.map(({ limit, example }) => {
       const faults = example.map((fault) => describeFault(fault)).join(" ");
@@ -103,8 +112,8 @@ export class SearchResultAggregator {
   }
 
   /**
-   * Builds the property table, with violations first and built-in properties last. If the search stopped at a violation, no property
-   * passes.
+   * Builds the property table, with violations first and built-in properties last. If the search stopped at a
+   * violation, no property passes.
    * @param further the remaining violations of a search that continued, in which case other properties can pass
    */
   properties(violation?: Violation, further?: readonly Violation[]): Property[] {
@@ -124,8 +133,8 @@ export class SearchResultAggregator {
   }
 
   /**
-   * Collects, for each property, the counts that show it was exercised. Without more specific counts, it uses the number of
-   * schedules that checked it.
+   * Collects, for each property, the counts that show it was exercised. Without more specific counts, it uses the
+   * number of schedules that checked it.
    */
   private gatherSupport(): Map<string, PropertyEvidence> {
     const all = new Map<string, PropertyEvidence>();

@@ -1,11 +1,14 @@
-// What only the program's author can know. A run whose pass would rest on one of these is UNKNOWN until the user declares it.
+// What only the program's author can know. A run whose pass would rest on one of these is UNKNOWN until the user
+// declares it.
 import { shellQuote } from "../core/config/option.ts";
 import type { Assumption, Property } from "../verdict/property.ts";
 import { type AppPlan, listSteppedFaults } from "./plan.ts";
 import { isMail } from "./providers/calls.ts";
 import type { OutsideEffect } from "./providers/stubs.ts";
 
-/** The values of `--assume` that declare an assumption. Those that end in `=` are followed by a host or a call's name. */
+/**
+ * The values of `--assume` that declare an assumption. Those that end in `=` are followed by a host or a call's name.
+ */
 export const DECLARATIONS = [
   "idempotency-keys=",
   "shared-key=",
@@ -75,7 +78,10 @@ export const listUndeclared = (plan: Pick<AppPlan, "assume">, assumptions: reado
 
 export const ASSUMPTIONS_PROPERTY = "assumptions";
 
-/** The property that keeps a run with these assumptions from passing. Its message ends with the options that settle all of them. */
+/**
+ * The property that keeps a run with these assumptions from passing. Its message ends with the options that settle all
+ * of them.
+ */
 export function requireDeclarations(plan: Pick<AppPlan, "assume">, assumptions: readonly Assumption[]): Property[] {
   const open = listUndeclared(plan, assumptions);
   if (open.length === 0) return [];
@@ -101,7 +107,10 @@ export function requireHarmless(
 
 const SAFE_HTTP_METHOD = /^(GET|HEAD|OPTIONS)$/;
 
-/** The property that keeps a run from passing if it submits jobs under faults, and nothing shows whether they were lost or repeated. */
+/**
+ * The property that keeps a run from passing if it submits jobs under faults, and nothing shows whether they were lost
+ * or repeated.
+ */
 export function requireObservedEffects(plan: AppPlan): Property[] {
   const { work, effects, check, assume } = plan;
   const isReadOnly = work.from === "requests" && SAFE_HTTP_METHOD.test(work.method);

@@ -1,8 +1,14 @@
 // How a run moves time forward to see whether a queue gives back a dead worker's job.
 
-/** The times after a crash at which new workers start. The last is more than a day, so that a timeout of 24 hours has passed. */
+/**
+ * The times after a crash at which new workers start. The last is more than a day, so that a timeout of 24 hours has
+ * passed.
+ */
 export const JUMPS_MS: readonly number[] = [120_000, 1_200_000, 7_200_000, 90_000_000];
-/** A timer inside a worker ignores clock jumps. This real wait outlasts a sweeper that runs every two minutes, as pg-boss's does. */
+/**
+ * A timer inside a worker ignores clock jumps. This real wait outlasts a sweeper that runs every two minutes, as
+ * pg-boss's does.
+ */
 export const SWEEPER_WAIT_MS = 125_000;
 /** A sweeper may only schedule a retry, so one more jump follows the wait for it. */
 export const RETRY_JUMP_MS = 3_600_000;
@@ -16,8 +22,8 @@ export interface RecoveryPeriod {
 }
 
 /**
- * Plans the periods in order. Workers also run just before each TTL ends, because a job that returns while a lock or a deduplication key
- * still exists may behave differently from one that returns later.
+ * Plans the periods in order. Workers also run just before each TTL ends, because a job that returns while a lock or a
+ * deduplication key still exists may behave differently from one that returns later.
  * @param leadMs how long new workers need to start and to finish a job
  */
 export function planRecovery(jumpsMs: readonly number[], ttlsMs: readonly number[], leadMs: number): RecoveryPeriod[] {

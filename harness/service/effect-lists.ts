@@ -77,7 +77,10 @@ export function listRows(query: string, { address, awaitChange }: Database): Eff
 
 interface FollowedList {
   caughtUp(): Promise<void>;
-  /** Resolves with a function that lists the lines that have been in every reading since now, but only if others have vanished. */
+  /**
+   * Resolves with a function that lists the lines that have been in every reading since now, but only if others have
+   * vanished.
+   */
   watchClearing(): Promise<() => Promise<string[]>>;
   close(): Promise<void>;
 }

@@ -38,8 +38,8 @@ export interface EffectObserver {
   /** Resolves when all effects that happened before now are known. Rejects if they cannot be read. */
   caughtUp(): Promise<void>;
   /**
-   * Runs a producer that adds the same `jobs` every time, and may first delete their earlier effects. If it did, a job that is still listed
-   * afterwards has had its effect again between two readings.
+   * Runs a producer that adds the same `jobs` every time, and may first delete their earlier effects. If it did, a job
+   * that is still listed afterwards has had its effect again between two readings.
    */
   watchRerun<End>(produce: () => Promise<End>, jobs: ReadonlySet<string>): Promise<End>;
   close(): Promise<void>;
@@ -97,8 +97,9 @@ export async function watchEffects(
 }
 
 /**
- * The job that a line names: the first group of the pattern, or else its whole match. A logger may have put the message in quotes, as
- * in JSON and logfmt. Then the pattern is applied to the message, so that the name does not run on into the next field.
+ * The job that a line names: the first group of the pattern, or else its whole match. A logger may have put the message
+ * in quotes, as in JSON and logfmt. Then the pattern is applied to the message, so that the name does not run on into
+ * the next field.
  */
 export function jobIn(line: string, pattern: RegExp): string | undefined {
   const nameIn = (text: string) => {

@@ -8,7 +8,10 @@ const HEAD_BYTES = 8_192;
 /** The type and the owner of the note with Go's build id. */
 const GO_NOTE = "\x04\0\0\0Go\0\0";
 
-/** A part of a sentence: `worker is written in Go`. Undefined if the file shows no obstacle, as a script or a missing file does not. */
+/**
+ * A part of a sentence: `worker is written in Go`. Undefined if the file shows no obstacle, as a script or a missing
+ * file does not.
+ */
 export function explainFixedClock(file: string): string | undefined {
   const head = readHead(file);
   const name = basename(file);
@@ -20,7 +23,10 @@ export function explainFixedClock(file: string): string | undefined {
     : undefined;
 }
 
-/** Like `explainFixedClock`, for a running program. Only processes with a TCP socket count, so a helper such as esbuild does not. */
+/**
+ * Like `explainFixedClock`, for a running program. Only processes with a TCP socket count, so a helper such as esbuild
+ * does not.
+ */
 export function explainFixedProcesses(pids: readonly number[]): string | undefined {
   const explain = (some: readonly number[]) =>
     some

@@ -82,13 +82,15 @@ interface BalancerOptions {
 
 export interface Balancer extends LocalServer {
   /**
-   * Sends a request of the run itself. It does not go through `url`: on a busy machine, it would wait there until its client has given up.
-   * Resolves with the status. 0: there was no answer.
+   * Sends a request of the run itself. It does not go through `url`: on a busy machine, it would wait there until its
+   * client has given up. Resolves with the status. 0: there was no answer.
    */
   send(request: RequestOptions, body: string | undefined): Promise<number>;
 }
 
-/** One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice. */
+/**
+ * One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice.
+ */
 export async function startBalancer({
   workers,
   connect,
@@ -228,8 +230,8 @@ interface SendOptions {
 }
 
 /**
- * Sends the request of one job as a usual client does: again, with the same Idempotency-Key, after a timeout, a broken connection or a
- * status of 500 or more. Resolves with the last status. 0: there was no answer.
+ * Sends the request of one job as a usual client does: again, with the same Idempotency-Key, after a timeout, a broken
+ * connection or a status of 500 or more. Resolves with the last status. 0: there was no answer.
  */
 export async function sendRequest(
   work: Extract<Work, { from: "requests" }>,

@@ -38,8 +38,8 @@ interface LoadOptions {
 export interface Load {
   /**
    * Adds this many jobs one by one, at the user's rate, without waiting for answers. A command that adds all jobs is
-   * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the baseline does not end the run.
-   * `isAtOnce` ignores the rate.
+   * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the baseline does
+   * not end the run. `isAtOnce` ignores the rate.
    */
   add(jobs: number, options?: { tries?: number; mayFail?: boolean; isBurst?: boolean }): Promise<void>;
   /** How often `add` was called. */
@@ -55,7 +55,10 @@ export interface Load {
   close(): Promise<void>;
 }
 
-/** Many scripts do not close their queue, so they never end. After this time without a write, in ms, their jobs count as added. */
+/**
+ * Many scripts do not close their queue, so they never end. After this time without a write, in ms, their jobs count as
+ * added.
+ */
 export const STAYS_AFTER_MS = 15_000;
 
 /** A UUID of version 4, which is the same for the same seed and job. */

@@ -12,11 +12,17 @@ import {
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { Environment } from "./shell.ts";
 
-/** Servers follow each move at once. A program keeps the clock with which it has started, because its timers would not notice a move. */
+/**
+ * Servers follow each move at once. A program keeps the clock with which it has started, because its timers would not
+ * notice a move.
+ */
 export class MovedClock {
   readonly library: string;
   readonly serverEnvironment: Record<string, string>;
-  /** How many times faster than real time the clocks and timers of a program run, if it starts now. Servers are not affected. */
+  /**
+   * How many times faster than real time the clocks and timers of a program run, if it starts now. Servers are not
+   * affected.
+   */
   programSpeed = 1;
   private readonly file: string;
   /** The offset is in whole seconds, because libfaketime reads a fraction by the locale of the program. */

@@ -81,7 +81,9 @@ export const WORKER_FAULTS = [
 ] as const;
 export type WorkerFault = (typeof WORKER_FAULTS)[number];
 
-/** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
+/**
+ * Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset.
+ */
 export const REDELIVERED_ID = 1;
 /** The two different jobs that overlap. That test has stubs, and restores all that a job may remember. */
 export const JOB_PAIR_IDS = [REDELIVERED_ID, 2];
@@ -100,7 +102,9 @@ const plannedSituationSchema = z.object({
 });
 export type PlannedSituation = z.infer<typeof plannedSituationSchema>;
 
-/** The plan of `harness app`. The default faults are made later, when the first round has shown how the program works. */
+/**
+ * The plan of `harness app`. The default faults are made later, when the first round has shown how the program works.
+ */
 export const appPlanSchema = z.object({
   schema: z.literal("harness.plan/1"),
   kind: z.literal("app"),
@@ -113,7 +117,10 @@ export const appPlanSchema = z.object({
   roles: z
     .array(z.object({ name: z.string(), command: z.array(z.string()).readonly(), processes: z.int() }))
     .optional(),
-  /** Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are filled in. */
+  /**
+   * Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are
+   * filled in.
+   */
   env: z.record(z.string(), z.string()),
   /** The file with values for unset variables. */
   envDefaults: z.string().optional(),
@@ -180,7 +187,10 @@ export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 export const findTimetable = ({ work }: Pick<AppPlan, "work">): Timetable | undefined =>
   work.from === "program" ? work.due : undefined;
 
-/** What a run cannot see with its source of work and of effects, as entries of `leftOut`. Its ticks span less than `unplayed`. */
+/**
+ * What a run cannot see with its source of work and of effects, as entries of `leftOut`. Its ticks span less than
+ * `unplayed`.
+ */
 export function listUnseenWork({ work, effects }: AppPlan, unplayed: "month" | "year" = "month"): string[] {
   if (work.from === "requests" && !effects)
     return ["successful responses whose body reports an error (add --effect to detect them)"];

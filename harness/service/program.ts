@@ -43,11 +43,16 @@ export interface Program {
   resume(): void;
   /** Sends SIGKILL to all its processes. */
   kill(): void;
-  /** Sends SIGTERM, and after the grace period SIGKILL to the processes that are left. Returns false if there were any. */
+  /**
+   * Sends SIGTERM, and after the grace period SIGKILL to the processes that are left. Returns false if there were any.
+   */
   end(graceMs: number): Promise<boolean>;
 }
 
-/** How long the run waits for the last lines of an ended program, in ms. Another process can keep its output open forever. */
+/**
+ * How long the run waits for the last lines of an ended program, in ms. Another process can keep its output open
+ * forever.
+ */
 const LAST_LINES_MS = 500;
 const POLL_INTERVAL_MS = 20;
 
@@ -101,8 +106,8 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       // A signal to a child that could not be started would go to the group of this process.
       if (isProcessRunning(child)) child.kill("SIGTERM");
       while (isProcessRunning(child) && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
-      // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must not end
-      // by a second SIGTERM, which would look like an end in time.
+      // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must
+      // not end by a second SIGTERM, which would look like an end in time.
       if (!isProcessRunning(child)) signalAll("SIGTERM");
       while (living().length > 0 && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       const isGone = living().length === 0;

@@ -43,7 +43,9 @@ export interface Workers {
   shutDown(): Promise<unknown>;
   /** Stops all workers for good, as a deployment does. Resolves with false if one outlasted its grace. */
   stop(): Promise<boolean>;
-  /** Clears the workers away when nothing is judged any more. One that needs longer than this is killed, and not blamed. */
+  /**
+   * Clears the workers away when nothing is judged any more. One that needs longer than this is killed, and not blamed.
+   */
   end(withinMs: number): Promise<void>;
   /** Kills what is left, and closes the files with the output. */
   close(): Promise<void>;
@@ -52,7 +54,10 @@ export interface Workers {
 }
 
 const RESTART_AFTER_MS = 300;
-/** If a worker ends sooner than this, in ms, the next start waits twice as long as the last one. For example, Redis may not answer. */
+/**
+ * If a worker ends sooner than this, in ms, the next start waits twice as long as the last one. For example, Redis may
+ * not answer.
+ */
 const CRASH_LOOP_MS = 3_000;
 const MAX_RESTART_MS = 5_000;
 

@@ -22,7 +22,8 @@ export interface ClockAlignment {
 /** Redis returns its time in whole microseconds. */
 const SERVER_RESOLUTION_NS = 1_000;
 /**
- * How much faster one clock can run than another. NTP changes the speed by up to 500 ppm, and a bad crystal by 100 ppm, on both sides.
+ * How much faster one clock can run than another. NTP changes the speed by up to 500 ppm, and a bad crystal by 100 ppm,
+ * on both sides.
  */
 export const MAX_CLOCK_DRIFT = 1_200e-6;
 
@@ -46,8 +47,8 @@ export function fastestRoundTrip(trips: readonly RoundTrip[]): RoundTrip | undef
 }
 
 /**
- * Bounds the offset between the local and a remote clock, from one round trip of each to the same server. The bounds widen with the
- * time between the two round trips.
+ * Bounds the offset between the local and a remote clock, from one round trip of each to the same server. The bounds
+ * widen with the time between the two round trips.
  */
 function difference(other: RoundTrip, own: RoundTrip): Range {
   const [there, here] = [offsetOf(other), offsetOf(own)];
@@ -56,8 +57,8 @@ function difference(other: RoundTrip, own: RoundTrip): Range {
 }
 
 /**
- * Estimates the offset between two machines' clocks from their recent round trips to one server. Undefined if either machine has
- * none.
+ * Estimates the offset between two machines' clocks from their recent round trips to one server. Undefined if either
+ * machine has none.
  * @param within the maximum age of a usable round trip, in ns on the server's clock
  */
 export function alignClocks(
@@ -118,8 +119,8 @@ interface KnownDifference extends Range {
 }
 
 /**
- * Bounds the clock offset at one remote round trip, using the local round trips before and after it. The result covers both
- * estimates, because only one is valid if the server's clock jumped in between.
+ * Bounds the clock offset at one remote round trip, using the local round trips before and after it. The result covers
+ * both estimates, because only one is valid if the server's clock jumped in between.
  */
 function differenceAt(trip: RoundTrip, own: readonly RoundTrip[]): KnownDifference[] {
   const ranges = neighbours(own, trip.serverNs).map((neighbour) => difference(trip, neighbour));

@@ -20,8 +20,8 @@ interface LatencySummary {
 }
 
 /**
- * The latency histogram's range: from 1 ns to 24 h, with three significant digits. So a value is wrong by at most 0.1 %. Longer
- * values count as 24 h.
+ * The latency histogram's range: from 1 ns to 24 h, with three significant digits. So a value is wrong by at most 0.1
+ * %. Longer values count as 24 h.
  */
 const HISTOGRAM_RANGE = { lowestNs: 1, highestNs: 86_400e9, significantDigits: 3 } as const;
 
@@ -71,12 +71,15 @@ function summaryOf(histogram: Histogram): LatencySummary {
   };
 }
 
-/** A compressed HdrHistogram has an 8-byte header (cookie and length). The conversion ratio is at byte 32 of the inflated payload. */
+/**
+ * A compressed HdrHistogram has an 8-byte header (cookie and length). The conversion ratio is at byte 32 of the
+ * inflated payload.
+ */
 const [PREFIX_BYTES, RATIO_OFFSET] = [8, 32];
 
 /**
- * Repairs an encoded histogram for other HdrHistogram tools. hdr-histogram-js writes the header's conversion ratio as the integer 1,
- * but the format expects a double, so they read 5e-324.
+ * Repairs an encoded histogram for other HdrHistogram tools. hdr-histogram-js writes the header's conversion ratio as
+ * the integer 1, but the format expects a double, so they read 5e-324.
  */
 export function repairHdrHistogramHeader(hdr: string): string {
   const bytes = Buffer.from(hdr, "base64");
@@ -87,8 +90,8 @@ export function repairHdrHistogramHeader(hdr: string): string {
   return Buffer.concat([bytes.subarray(0, PREFIX_BYTES), compressed]).toString("base64");
 }
 
-// Calls `use` with a new WebAssembly histogram, which records four times as fast as the JavaScript one. Frees it afterwards, because
-// the garbage collector does not.
+// Calls `use` with a new WebAssembly histogram, which records four times as fast as the JavaScript one. Frees it
+// afterwards, because the garbage collector does not.
 function withHistogram<Value>(use: (histogram: Histogram) => Value): Value {
   initWebAssemblySync();
   const histogram = build({

@@ -24,7 +24,10 @@ export function studentT975(degreesOfFreedom: number): number {
   return Math.sqrt((degreesOfFreedom * (1 - share)) / share);
 }
 
-/** Half the width of the 95% interval for the ratio of two means from paired values, by Student's t. Undefined: too few values. */
+/**
+ * Half the width of the 95% interval for the ratio of two means from paired values, by Student's t. Undefined: too few
+ * values.
+ */
 export function ratioMargin95(numerators: readonly number[], denominators: readonly number[]): number | undefined {
   const [numerator, denominator, pairs] = [mean(numerators), mean(denominators), numerators.length];
   if (numerator === null || !denominator || pairs < 2) return undefined;
@@ -106,9 +109,9 @@ export interface Proportion {
 }
 
 /**
- * The pooled rate of all rounds, with its 95% interval. One pause hits many jobs, so rounds are independent but jobs are not. The
- * interval uses the effective sample size implied by the variance between rounds (Korn and Graubard 1998). With one round, jobs
- * count as independent.
+ * The pooled rate of all rounds, with its 95% interval. One pause hits many jobs, so rounds are independent but jobs
+ * are not. The interval uses the effective sample size implied by the variance between rounds (Korn and Graubard 1998).
+ * With one round, jobs count as independent.
  */
 export function rateOverRounds(rounds: readonly Proportion[]): Rate {
   const seen = sum(rounds, (round) => round.seen);
@@ -124,7 +127,10 @@ export function rateOverRounds(rounds: readonly Proportion[]): Rate {
   return { rate, interval: exactInterval(rate * effective, effective) };
 }
 
-/** The exact 95% interval for the ratio of two rates, from how their cases divide between them (Przyborowski and Wilenski 1940). */
+/**
+ * The exact 95% interval for the ratio of two rates, from how their cases divide between them (Przyborowski and
+ * Wilenski 1940).
+ */
 export function rateRatio95(base: Proportion, head: Proportion): [lower: number, upper: number] {
   if (base.seen + head.seen === 0 || base.n === 0 || head.n === 0) return [0, Number.POSITIVE_INFINITY];
   const [lower, upper] = exactInterval(head.seen, base.seen + head.seen);
@@ -133,8 +139,8 @@ export function rateRatio95(base: Proportion, head: Proportion): [lower: number,
 }
 
 /**
- * The relative rise that a count must significantly exceed to be a regression. One pause hits several jobs, so counts are
- * overdispersed.
+ * The relative rise that a count must significantly exceed to be a regression. One pause hits several jobs, so counts
+ * are overdispersed.
  */
 export const COUNT_REGRESSION_THRESHOLD = 0.25;
 

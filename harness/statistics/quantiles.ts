@@ -7,7 +7,10 @@ export function quantile(sorted: ArrayLike<number>, share: number): number | nul
 
 const MIN_SAMPLES_BEYOND = 10;
 
-/** Whether at least ten samples lie beyond the quantile: a p99 needs 1,000. With fewer, single outliers decide its value. */
+/**
+ * Whether at least ten samples lie beyond the quantile: a p99 needs 1,000. With fewer, single outliers decide its
+ * value.
+ */
 export const hasEnoughSamples = (count: number, share: number): boolean =>
   count - Math.ceil(share * count - 1e-9) >= MIN_SAMPLES_BEYOND;
 

@@ -37,8 +37,8 @@ export interface ShiftEstimate {
 }
 
 /**
- * Computes a confidence interval by inverting a rank test. The p-value changes only at the `steps` (Walsh averages or pairwise
- * differences), and peaks at their median.
+ * Computes a confidence interval by inverting a rank test. The p-value changes only at the `steps` (Walsh averages or
+ * pairwise differences), and peaks at their median.
  * @param pAt the test's p-value after this shift is subtracted from the values
  */
 function invertTest(steps: readonly number[], pAt: (shift: number) => number, level: number): ShiftEstimate {
@@ -58,7 +58,9 @@ function invertTest(steps: readonly number[], pAt: (shift: number) => number, le
   return { estimate, lo: sorted[lowest]!, hi: sorted[highest + 1]! };
 }
 
-/** Bisects for the edge of a confidence interval: returns the last index at which the test does not reject the shift. */
+/**
+ * Bisects for the edge of a confidence interval: returns the last index at which the test does not reject the shift.
+ */
 function furthest(accepted: number, refused: number, isAccepted: (gap: number) => boolean): number {
   let [inside, outside] = [accepted, refused];
   while (Math.abs(outside - inside) > 1) {
@@ -70,8 +72,8 @@ function furthest(accepted: number, refused: number, isAccepted: (gap: number) =
 }
 
 /**
- * The Mann-Whitney test (Wilcoxon's rank-sum test) of two samples, exact and two-sided. It counts all ways to divide the ranks between the two
- * samples, also with ties. If a sample is empty, p is 1.
+ * The Mann-Whitney test (Wilcoxon's rank-sum test) of two samples, exact and two-sided. It counts all ways to divide
+ * the ranks between the two samples, also with ties. If a sample is empty, p is 1.
  */
 export function rankSumTest(first: readonly number[], second: readonly number[]): number {
   if (first.length === 0 || second.length === 0) return 1;
@@ -82,8 +84,8 @@ export function rankSumTest(first: readonly number[], second: readonly number[])
 }
 
 /**
- * Estimates the shift between two samples as the median of all differences second - first, with the exact rank-sum test's confidence
- * interval.
+ * Estimates the shift between two samples as the median of all differences second - first, with the exact rank-sum
+ * test's confidence interval.
  */
 export function estimateShiftBetweenSamples(
   first: readonly number[],
@@ -103,8 +105,8 @@ export function estimateShiftBetweenSamples(
 }
 
 /**
- * The smallest p-value that the rank-sum test can reach with these sample sizes. This is when all values of one are below those of
- * the other.
+ * The smallest p-value that the rank-sum test can reach with these sample sizes. This is when all values of one are
+ * below those of the other.
  */
 export function smallestRankSumP(first: number, second: number): number {
   let divisions = 1;
@@ -143,7 +145,8 @@ function rankSumDistribution(ranks: readonly number[], size: number): RankSumDis
     const fewest = Math.max(1, size - (sorted.length - 1 - seen));
     for (let taken = Math.min(size, seen + 1); taken >= fewest; taken--) {
       const [to, from] = [ways[taken]!, ways[taken - 1]!];
-      // The previously chosen ranks sum to at least the smallest, and at most the largest, `taken - 1` ranks seen so far.
+      // The previously chosen ranks sum to at least the smallest, and at most the largest, `taken - 1` ranks seen so
+      // far.
       const [least, most] = [sumOfFirst[taken - 1]!, sumOfFirst[seen]! - sumOfFirst[seen - taken + 1]!];
       for (let total = least; total <= most; total++) to[total + rank]! += from[total]!;
     }
@@ -154,8 +157,8 @@ function rankSumDistribution(ranks: readonly number[], size: number): RankSumDis
 }
 
 /**
- * Wilcoxon's signed-rank test of paired differences, exact and two-sided. Zeros keep their ranks and have no sign (Pratt 1959). With ties, the
- * distribution counts all signs of the tied ranks. If all differences are zero, p is 1.
+ * Wilcoxon's signed-rank test of paired differences, exact and two-sided. Zeros keep their ranks and have no sign
+ * (Pratt 1959). With ties, the distribution counts all signs of the tied ranks. If all differences are zero, p is 1.
  */
 export function signedRankTest(differences: readonly number[]): number {
   const { ranks, positive } = signedRanks(differences);
@@ -165,7 +168,8 @@ export function signedRankTest(differences: readonly number[]): number {
 }
 
 /**
- * The Hodges-Lehmann estimate of the shift, which is the median of the means of all pairs of values, and the interval of the exact test.
+ * The Hodges-Lehmann estimate of the shift, which is the median of the means of all pairs of values, and the interval
+ * of the exact test.
  * @param level such as 0.05 for a 95 % interval
  */
 export function hodgesLehmann(differences: readonly number[], level = 0.05): ShiftEstimate {
@@ -176,12 +180,18 @@ export function hodgesLehmann(differences: readonly number[], level = 0.05): Shi
   return invertTest(walsh, (shift) => signedRankTest(differences.map((difference) => difference - shift)), level);
 }
 
-/** The smallest p-value that the signed-rank test can reach with this many pairs. This is when all differences have the same sign. */
+/**
+ * The smallest p-value that the signed-rank test can reach with this many pairs. This is when all differences have the
+ * same sign.
+ */
 export function smallestSignedRankP(pairs: number): number {
   return pairs === 0 ? 1 : Math.min(1, 2 ** (1 - pairs));
 }
 
-/** The ranks of the differences that are not zero, and the sum of the ranks of the positive ones. Ranks are doubled, so that they are integers. */
+/**
+ * The ranks of the differences that are not zero, and the sum of the ranks of the positive ones. Ranks are doubled, so
+ * that they are integers.
+ */
 function signedRanks(differences: readonly number[]): { ranks: number[]; positive: number } {
   const all = midRanks(differences.map(Math.abs));
   const ranks: number[] = [];
@@ -223,8 +233,8 @@ export function holmAdjustPValues(ps: readonly number[]): number[] {
 }
 
 /**
- * The samples that the median round needs for each percentile to be compared, so that five lie above the percentile. With fewer, a
- * comparison raises no false alarms, but could miss a doubled latency (few-samples.test.ts).
+ * The samples that the median round needs for each percentile to be compared, so that five lie above the percentile.
+ * With fewer, a comparison raises no false alarms, but could miss a doubled latency (few-samples.test.ts).
  */
 export const MIN_SAMPLES_PER_PERCENTILE = { p50: 10, p90: 50, p99: 500 } as const;
 
@@ -246,8 +256,9 @@ export function countTestableMetrics(arms: readonly GatedArm[]): number {
 }
 
 /**
- * How many pairs of rounds are needed so that one of `gated` metrics can be significant: the smallest n with gated x 2^(1-n) <= 0.05. The
- * smallest p of the exact two-sided signed-rank test is 2^(1-n), and Holm's correction multiplies it by `gated`.
+ * How many pairs of rounds are needed so that one of `gated` metrics can be significant: the smallest n with gated x
+ * 2^(1-n) <= 0.05. The smallest p of the exact two-sided signed-rank test is 2^(1-n), and Holm's correction multiplies
+ * it by `gated`.
  */
 export function roundsForComparison(gated: number): number {
   let rounds = 1;

@@ -22,7 +22,9 @@ const LATE_MS = 1;
 /** A job that is not added within this time, in ms, counts as dropped. */
 const DROPPED_MS = 1000;
 
-/** Measures how closely the load generator kept to its schedule. A job's lag is its enqueue time minus its planned time. */
+/**
+ * Measures how closely the load generator kept to its schedule. A job's lag is its enqueue time minus its planned time.
+ */
 export function summarizeEnqueueLag(starts: readonly EnqueueTiming[]): StartFigures {
   const lateMs: number[] = [];
   let late = 0;

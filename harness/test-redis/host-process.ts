@@ -6,8 +6,8 @@ import type { Host, HostEvents } from "./host.ts";
 import { type Owned, removeOwned } from "./owner.ts";
 
 /**
- * The process that has the proxies and servers of this one. In the test's own process, fake timers would stop the proxy, a synchronous call
- * would block it, and nobody would clean up after `kill -9`.
+ * The process that has the proxies and servers of this one. In the test's own process, fake timers would stop the
+ * proxy, a synchronous call would block it, and nobody would clean up after `kill -9`.
  */
 export type HostProcess = Pick<RpcChannel<Host, HostEvents>, "call">;
 

@@ -5,7 +5,10 @@ import { type Owned, Owner } from "./owner.ts";
 export interface HostEvents {
   warning: Warn;
   owns(owned: Owned): void;
-  /** It has had no Redis for a while. Jest loads the modules anew for each file, and would otherwise collect one host per file. */
+  /**
+   * It has had no Redis for a while. Jest loads the modules anew for each file, and would otherwise collect one host
+   * per file.
+   */
   idle(): void;
 }
 

@@ -11,7 +11,9 @@ export type Options = {
   [Name in Exclude<keyof TestRedisOptions, WithoutDefault>]-?: NonNullable<TestRedisOptions[Name]>;
 } & Pick<TestRedisOptions, WithoutDefault>;
 
-/** The values of each option, or their type. A schema library would take longer to load than the server takes to start. */
+/**
+ * The values of each option, or their type. A schema library would take longer to load than the server takes to start.
+ */
 const ALLOWED: Readonly<Record<keyof TestRedisOptions, readonly string[] | "string" | "number" | "boolean">> = {
   server: ["auto", "real", "simulated"],
   topology: ["single", "replicated", "sentinel", "cluster"],

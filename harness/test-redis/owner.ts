@@ -17,7 +17,10 @@ export function removeOwned({ pids, folders }: Owned): void {
   for (const folder of folders) rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
 }
 
-/** The host outlives the test, and so it can be the supervisor of its servers itself. This saves the start of another process. */
+/**
+ * The host outlives the test, and so it can be the supervisor of its servers itself. This saves the start of another
+ * process.
+ */
 export class Owner implements Omit<Supervisor, "execa"> {
   readonly runId = `test-${process.pid}`;
   readonly pid = process.pid;

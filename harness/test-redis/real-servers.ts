@@ -69,7 +69,10 @@ export async function startRealServers(
   };
 }
 
-/** Holdfast, replicas and sentinels log in as `default`. Beside a named user, that one gets a password that no test knows. */
+/**
+ * Holdfast, replicas and sentinels log in as `default`. Beside a named user, that one gets a password that no test
+ * knows.
+ */
 function configureLogin(options: Options): Pick<TopologyContext, "password" | "config"> {
   const login = requiredLogin(options);
   if (!login) return {};

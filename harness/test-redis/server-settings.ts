@@ -20,7 +20,8 @@ export async function rememberSettings(server: RedisServer): Promise<() => Promi
     try {
       await restoreSettings(server.admin, initial);
     } catch {
-      // A test can lock Holdfast out, too, as with ACL SETUSER default -@all. A restart reads the configuration file again.
+      // A test can lock Holdfast out, too, as with ACL SETUSER default -@all. A restart reads the configuration file
+      // again.
       await server.restart({ emptied: true });
       await restoreSettings(server.admin, initial);
     }

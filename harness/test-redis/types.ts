@@ -1,7 +1,7 @@
 export interface TestRedisOptions {
   /**
-   * `real`: Redis or Valkey; on Debian and Ubuntu it is fetched if there is none. `simulated`: Holdfast's model of Redis.
-   * `auto`, the default: a real server if this machine has one, otherwise the model.
+   * `real`: Redis or Valkey; on Debian and Ubuntu it is fetched if there is none. `simulated`: Holdfast's model of
+   * Redis. `auto`, the default: a real server if this machine has one, otherwise the model.
    */
   server?: "auto" | "real" | "simulated" | undefined;
   /** Default: `single`. The others need real servers. */
@@ -42,21 +42,29 @@ export interface TestRedis extends TestRedisAddress {
   /** With the topology `sentinel`: the options `name` and `sentinels` of ioredis. */
   readonly sentinel: { name: string; sentinels: { host: string; port: number }[] } | undefined;
   /**
-   * Starts faults, written as for `--faults`: `black-hole`, `lose-reply(command=SET, nth=1)`. Resolves when they are in effect, or
-   * armed if they wait for a command. They last until they are healed, or as long as their `for=` says.
+   * Starts faults, written as for `--faults`: `black-hole`, `lose-reply(command=SET, nth=1)`. Resolves when they are in
+   * effect, or armed if they wait for a command. They last until they are healed, or as long as their `for=` says.
    */
   fault(faults: string): Promise<TestFault>;
   /** Heals every fault. */
   heal(): Promise<void>;
-  /** Another address of the same Redis, which faults and `commands` tell from the others. `url` itself is `client:1`. */
+  /**
+   * Another address of the same Redis, which faults and `commands` tell from the others. `url` itself is `client:1`.
+   */
   client(): Promise<TestRedisClient>;
   /** What clients have sent since the start or the last `reset`, also if a fault kept it from the server. */
   commands(): Promise<SentCommand[]>;
   /** One sentence for each kind of command that Redis Cluster would refuse, or that the simulated server lacks. */
   warnings(): Promise<string[]>;
-  /** Lets time pass for the keys: each TTL, also of a hash field, becomes this much shorter. A number is in ms, and a text has a unit: `"10m"`. */
+  /**
+   * Lets time pass for the keys: each TTL, also of a hash field, becomes this much shorter. A number is in ms, and a
+   * text has a unit: `"10m"`.
+   */
   advanceClock(duration: number | string): Promise<void>;
-  /** Heals every fault, forgets keys, scripts, commands and warnings, and undoes CONFIG SET and changes of ACL users. Addresses stay. */
+  /**
+   * Heals every fault, forgets keys, scripts, commands and warnings, and undoes CONFIG SET and changes of ACL users.
+   * Addresses stay.
+   */
   reset(): Promise<void>;
   /** Ends the servers and removes their files. It may be called again. */
   close(): Promise<void>;

@@ -1,8 +1,8 @@
 import type { RecordedTimelineEntry } from "./timeline.ts";
 
 /**
- * Attributes commands sent through a wrapper, such as `query(sql)`, to the wrapper's caller. A source line counts as a wrapper if it
- * sends different commands for different callers.
+ * Attributes commands sent through a wrapper, such as `query(sql)`, to the wrapper's caller. A source line counts as a
+ * wrapper if it sends different commands for different callers.
  */
 export function skipHelperStackFrames(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
   const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);

@@ -16,9 +16,9 @@ export const mergeRelatedTimelineEntries = (entries: readonly RecordedTimelineEn
   withResends(withReplies(withFaults(entries)));
 
 /**
- * Drops a fault's own timeline entry if the entry of the command that it hit already shows it. A process can react to a signal
- * before its command arrives, so the command is moved ahead of that reaction, but never past another command or another process's
- * entry.
+ * Drops a fault's own timeline entry if the entry of the command that it hit already shows it. A process can react to a
+ * signal before its command arrives, so the command is moved ahead of that reaction, but never past another command or
+ * another process's entry.
  */
 function withFaults(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
   const joined: RecordedTimelineEntry[] = [];
@@ -57,7 +57,8 @@ function commandOf(
     if (found && one.process === process && hasLostReply(one)) break;
     if (one.kind === "command" && one.process === process && one.text === text && one.reply === undefined) found = one;
   }
-  // Keep the reply to a blocking or HTTP request separate if other events came in between, since they may have caused it.
+  // Keep the reply to a blocking or HTTP request separate if other events came in between, since they may have caused
+  // it.
   const waits = HTTP_REQUEST.test(text) || BLOCKING_REDIS_COMMAND.test(text);
   return waits && found !== before.at(-1) ? undefined : found;
 }
@@ -72,8 +73,8 @@ function withResends(entries: readonly RecordedTimelineEntry[]): RecordedTimelin
 }
 
 /**
- * Finds the resend of a command whose reply was lost, if it precedes any new work. An `EXEC` matches only if its whole transaction
- * does.
+ * Finds the resend of a command whose reply was lost, if it precedes any new work. An `EXEC` matches only if its whole
+ * transaction does.
  */
 function resendOf(entries: readonly RecordedTimelineEntry[], lostAt: number): RecordedTimelineEntry | undefined {
   const { process, text } = entries[lostAt]!;

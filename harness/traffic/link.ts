@@ -32,7 +32,8 @@ class Gate {
     this.holds += 1;
     return () => {
       this.holds -= 1;
-      // Prevent reentry: each queued request pauses and resumes this gate, so recursive draining would overflow the stack.
+      // Prevent reentry: each queued request pauses and resumes this gate, so recursive draining would overflow the
+      // stack.
       if (this.isDraining) return;
       this.isDraining = true;
       try {
@@ -47,9 +48,14 @@ class Gate {
 /** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
 export interface ProxiedRequest {
   bytes: Buffer;
-  /** The record that traces this request to the source line that sent it. Present only while source lines are being captured. */
+  /**
+   * The record that traces this request to the source line that sent it. Present only while source lines are being
+   * captured.
+   */
   sent?: SentRequest | undefined;
-  /** The normalized command, such as `GET user:*`. Undefined for requests that faults never target, such as handshakes. */
+  /**
+   * The normalized command, such as `GET user:*`. Undefined for requests that faults never target, such as handshakes.
+   */
   kind: string | undefined;
   /** The arguments of a Redis command. */
   words?: readonly string[];
@@ -64,7 +70,10 @@ export interface ClientProcess {
   readonly starts: number;
 }
 
-/** A connection's client process and destination. `host` identifies an HTTP server, and `server` is a Redis server's index. */
+/**
+ * A connection's client process and destination. `host` identifies an HTTP server, and `server` is a Redis server's
+ * index.
+ */
 export interface ConnectionEndpoints<From extends ClientProcess = ClientProcess> {
   actor: From | undefined;
   /** The client process, in place of `actor`, if faults must not hit it. */
@@ -79,15 +88,15 @@ export interface ConnectionEndpoints<From extends ClientProcess = ClientProcess>
 }
 
 /**
- * The callbacks through which a proxied connection reports its requests and replies, so that they can be recorded, delayed or hit by
- * faults.
+ * The callbacks through which a proxied connection reports its requests and replies, so that they can be recorded,
+ * delayed or hit by faults.
  */
 export interface ProxiedConnectionHooks<From extends ClientProcess = ClientProcess> {
   /** Returns true while PostgreSQL statements need not be recorded. */
   skipsStatements?(): boolean;
   /**
-   * Returns a sequence number that records the order in which requests arrived. Called as soon as the client's bytes arrive, even
-   * behind a paused request.
+   * Returns a sequence number that records the order in which requests arrived. Called as soon as the client's bytes
+   * arrive, even behind a paused request.
    */
   numberArrival?(): number;
   /** Called before fault injection, so that a request can be delayed. The request proceeds when `go` is called. */
@@ -111,7 +120,10 @@ export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toStri
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 export const isTlsHandshake = (bytes: Buffer): boolean => bytes[0] === 0x16;
 
-/** A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected at each one. */
+/**
+ * A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected
+ * at each one.
+ */
 export class Link<From extends ClientProcess = ClientProcess> implements ByteConnection {
   /** The client process. Undefined if the simulation's own code opened the connection. */
   readonly actor: From | undefined;
@@ -196,7 +208,10 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
     return this.batcher !== undefined;
   }
 
-  /** Returns a lazy check of whether and how the current SQL request autocommits. Call it while that request is being sent. */
+  /**
+   * Returns a lazy check of whether and how the current SQL request autocommits. Call it while that request is being
+   * sent.
+   */
   askAutocommit(): () => Autocommit | undefined {
     const { batch } = this.request!;
     const { mayBeIdle, isInStep } = this.transaction;
@@ -204,8 +219,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   }
 
   /**
-   * Lets the current SQL request write, but pauses its autocommit. If that is impossible, pauses the whole request. Returns the
-   * resume function.
+   * Lets the current SQL request write, but pauses its autocommit. If that is impossible, pauses the whole request.
+   * Returns the resume function.
    * @param onHeld called once, when the request reaches the pause
    */
   holdCommit(onHeld = () => {}): () => void {
@@ -269,7 +284,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
       else if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
         const text = kind && (words ? abbreviateRedisCommand(words, kind) : this.shownRequest(bytes));
-        // Ignore telemetry payloads when comparing runs: they contain free memory and uptime, which are nondeterministic.
+        // Ignore telemetry payloads when comparing runs: they contain free memory and uptime, which are
+        // nondeterministic.
         const whole = kind && isTelemetryHost(kind) ? kind : bytes.toString("latin1");
         this.unanswered.push(text ? record(this, "command", text, whole) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
@@ -299,7 +315,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
     try {
       this.parser.push(chunk, commands);
     } catch {
-      // Forward bytes that are not RESP, such as a TLS handshake. Redis answers them with an error, and closes the connection.
+      // Forward bytes that are not RESP, such as a TLS handshake. Redis answers them with an error, and closes the
+      // connection.
       this.rest = undefined;
       return [{ bytes, kind: undefined }];
     }
@@ -363,8 +380,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   }
 
   /**
-   * Records a failed Redis SELECT. The timeline omits other handshake commands, but a wrong database number can explain a crash and
-   * is not secret.
+   * Records a failed Redis SELECT. The timeline omits other handshake commands, but a wrong database number can explain
+   * a crash and is not secret.
    */
   private recordFailedSelect(words: readonly string[]): TimelineEntry | undefined {
     const text = redactAndTruncate(words.join(" "), 40);
@@ -393,7 +410,9 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
     this.client.lost();
   }
 
-  /** Closes the connection gracefully, like a server that shuts down. @param lastWords final bytes to send to the client */
+  /**
+   * Closes the connection gracefully, like a server that shuts down. @param lastWords final bytes to send to the client
+   */
   hangUp(lastWords?: Buffer): void {
     if (this.isCut) return;
     this.isCut = true;

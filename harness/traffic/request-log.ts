@@ -29,8 +29,8 @@ export class RequestLog {
     const struck = this.struck.get(request);
     if (!struck) return;
     const effect = effectOf(struck.fault);
-    // A network partition keeps its own timeline entry to show when it began, because the command that it delays arrives only after
-    // it ends.
+    // A network partition keeps its own timeline entry to show when it began, because the command that it delays
+    // arrives only after it ends.
     if (struck.fault.name === "partition") struck.entry.text = effect;
     else struck.entry.isWithCommand = true;
     entry.fault = struck.entry.isWithCommand ? effect : "was paused until now";
@@ -67,8 +67,8 @@ export class RequestLog {
 
 function describeRequest({ sent, words, kind = "" }: ProxiedRequest, entry: RecordedTimelineEntry): void {
   sent?.shownBy.push(entry);
-  // Record what the request accesses: a Redis command's keys, or else the SQL table or HTTP host, which is the second word of
-  // `kind`.
+  // Record what the request accesses: a Redis command's keys, or else the SQL table or HTTP host, which is the second
+  // word of `kind`.
   entry.touches = words ? findSubjects(words) : (/^\S+ ([^/ #]+)/.exec(kind)?.slice(1) ?? []);
 }
 

@@ -28,7 +28,9 @@ function titleOf(script: string): string {
   return redactAndTruncate(comment?.trim() ?? [...new Set(calls)].join(", "), 32);
 }
 
-/** Normalizes a Redis command by removing ids and values: `GET user:*`. Undefined for a connection handshake command. */
+/**
+ * Normalizes a Redis command by removing ids and values: `GET user:*`. Undefined for a connection handshake command.
+ */
 export function normalizeRedisCommand([word = "", first = "", second = ""]: readonly string[]): string | undefined {
   const name = word.toUpperCase();
   if (HANDSHAKE.has(name)) return undefined;
@@ -38,7 +40,10 @@ export function normalizeRedisCommand([word = "", first = "", second = ""]: read
   return first === "" || WITHOUT_KEY.has(name) ? name : `${name} ${replaceIdsWithWildcards(first)}`;
 }
 
-/** Replaces a Lua script's hash with its title. This is a separate step, because a client may send EVALSHA long before the script. */
+/**
+ * Replaces a Lua script's hash with its title. This is a separate step, because a client may send EVALSHA long before
+ * the script.
+ */
 export const withLuaScriptTitles = (text: string): string =>
   text.replace(/\bEVAL ([\da-f]{6})\b/, (whole, hash: string) =>
     titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole,
@@ -51,7 +56,10 @@ export function abbreviateRedisCommand(words: readonly string[], kind: string): 
   return [kind, ...args.map(shownValue)].join(" ");
 }
 
-/** The number of bytes to scan for secrets before truncating a value for display, because only complete secrets are recognized. */
+/**
+ * The number of bytes to scan for secrets before truncating a value for display, because only complete secrets are
+ * recognized.
+ */
 const MAX_SECRET = 4_096;
 
 /** Abbreviates a RESP reply for the timeline. */

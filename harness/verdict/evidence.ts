@@ -5,12 +5,15 @@ import type { Property } from "./property.ts";
 export type TestCaseChecklist = Readonly<Record<string, boolean>>;
 
 /**
- * Counts of what a run exercised, such as `{ grants: 120 }`, which show that a pass is not vacuous. There may be more entries than a
- * property needs. Where a count would be meaningless, the entry is a boolean, which reports do not show.
+ * Counts of what a run exercised, such as `{ grants: 120 }`, which show that a pass is not vacuous. There may be more
+ * entries than a property needs. Where a count would be meaningless, the entry is a boolean, which reports do not show.
  */
 export type CoverageEvidence = Readonly<Record<string, number | boolean | TestCaseChecklist>>;
 
-/** Counts of what a run exercised for one property. `claim` selects which counts must be nonzero for the property to pass. */
+/**
+ * Counts of what a run exercised for one property. `claim` selects which counts must be nonzero for the property to
+ * pass.
+ */
 export interface PropertyEvidence {
   claim: PropertyKind;
   evidence: CoverageEvidence;

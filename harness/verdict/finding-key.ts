@@ -5,19 +5,25 @@ export const findingKeySchema = z.object({
   property: z.string(),
   /** How the property was violated, such as `duplicates` or `lost work`. If absent, the key matches any kind. */
   kind: z.string().optional(),
-  /** The faults that the violation needs. Empty if it needs none. Absent if the run cannot tell, because its faults overlap. */
+  /**
+   * The faults that the violation needs. Empty if it needs none. Absent if the run cannot tell, because its faults
+   * overlap.
+   */
   faults: z.array(z.string()).optional(),
   /**
-   * The causes of the violation, which distinguish bugs with the same symptom: the server that failed, the replica actions involved,
-   * or the lock findings that led to it.
+   * The causes of the violation, which distinguish bugs with the same symptom: the server that failed, the replica
+   * actions involved, or the lock findings that led to it.
    */
   causes: z.array(z.string()).optional(),
   /**
-   * The root cause of a lock's violation, such as `ownership: deleted`. If set, accepting this finding accepts every symptom of that
-   * cause, in any property.
+   * The root cause of a lock's violation, such as `ownership: deleted`. If set, accepting this finding accepts every
+   * symptom of that cause, in any property.
    */
   cause: z.string().optional(),
-  /** For replicas: whether the harmed value got stuck before it had left its device, or afterwards. Absent if that is not known. */
+  /**
+   * For replicas: whether the harmed value got stuck before it had left its device, or afterwards. Absent if that is
+   * not known.
+   */
   stage: z.enum(["upload", "download"]).optional(),
 });
 
@@ -48,13 +54,16 @@ const hasSameSymptomOrCause = (known: FindingKey, found: FindingKey): boolean =>
     : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
   (known.kind === undefined || known.kind === found.kind);
 
-/** Whether replicas differ because a value never left its device. It is one defect, whether an old or a new replica misses the value. */
+/**
+ * Whether replicas differ because a value never left its device. It is one defect, whether an old or a new replica
+ * misses the value.
+ */
 const isMissingUpload = ({ kind = "", stage }: FindingKey): boolean =>
   stage === "upload" && /^(DIVERGED|LATE-JOINER)\b/.test(kind);
 
 /**
- * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would not happen
- * without the accepted ones.
+ * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would
+ * not happen without the accepted ones.
  */
 export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
   (hasSameSymptomOrCause(known, found) || [known, found].every(isMissingUpload)) &&
@@ -62,7 +71,10 @@ export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
   (known.faults ?? []).every((name) => followsFault(found, name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
-/** The distinct fault names, sorted. A held step is named after its ordinary event, so that accepting a delay does not accept a race. */
+/**
+ * The distinct fault names, sorted. A held step is named after its ordinary event, so that accepting a delay does not
+ * accept a race.
+ */
 export const uniqueFaultNames = (faults: readonly { name: string; meanwhile?: string | undefined }[]): string[] =>
   [...new Set(faults.map(({ name, meanwhile = name }) => meanwhile))].sort();
 

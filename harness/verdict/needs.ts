@@ -4,8 +4,9 @@ export type RequiredEvidence = Readonly<Record<string, string>>;
 export const LOCK_NEVER_GRANTED_MESSAGE = "The lock was never granted.";
 
 /**
- * Why a check has no row in the table of properties: the history lacks the only situation that could break it. Short or reduced runs often
- * lack these situations, so such a run names the check as not tested, and takes its verdict from the other checks.
+ * Why a check has no row in the table of properties: the history lacks the only situation that could break it. Short or
+ * reduced runs often lack these situations, so such a run names the check as not tested, and takes its verdict from the
+ * other checks.
  */
 export const MISSING_SITUATIONS = {
   ownership: "no worker released a lock while another holder had its key",
@@ -23,9 +24,9 @@ const NOTHING_CHANGED =
   "No operation changed a value. Check that view() or value() reflects the operations. An adapter finds a custom operation's name in that operation's `field` property.";
 
 /**
- * The evidence that each property requires in order to pass. All listed kinds are required. Evidence must be something that the
- * system under test did or experienced. Counts of schedules or rounds do not qualify, because a system that does nothing has those
- * too.
+ * The evidence that each property requires in order to pass. All listed kinds are required. Evidence must be something
+ * that the system under test did or experienced. Counts of schedules or rounds do not qualify, because a system that
+ * does nothing has those too.
  */
 export const REQUIRED_EVIDENCE = {
   // What must have happened in a lock test before each property can pass, with the message to show if it did not.
@@ -48,7 +49,8 @@ export const REQUIRED_EVIDENCE = {
   "lock: limit": { measured: "The figure was not measured." },
   "lock: own check": { grants: LOCK_NEVER_GRANTED_MESSAGE },
 
-  // What must have happened in a custom simulation before each property can pass, with the message to show if it did not.
+  // What must have happened in a custom simulation before each property can pass, with the message to show if it did
+  // not.
   "simulation: end": {
     "processes or assertions":
       "The simulation started no process and asserted nothing. Start your code with sim.spawn, and say what must hold with sim.always or node:assert.",
@@ -80,7 +82,8 @@ export const REQUIRED_EVIDENCE = {
   },
   "app: recovery of ticks": { probes: "The run ended before it had tested a cron tick after a fault." },
 
-  // What must have happened in a race condition scenario before each property can pass, with the message to show if it did not.
+  // What must have happened in a race condition scenario before each property can pass, with the message to show if it
+  // did not.
   "scenario: serializable": { pairs: "Some pairs of actions never ran concurrently." },
   "scenario: atomic": { actions: "Some actions were never hit by a fault." },
   "scenario: idempotent": { jobs: "Some jobs were never delivered twice." },
@@ -119,7 +122,7 @@ export const REQUIRED_EVIDENCE = {
 } as const satisfies Record<string, RequiredEvidence>;
 
 /**
- * Identifies a kind of property, and so what a run must exercise before it can pass. Reports may show another name, such as "exactly
- * once" for `app: guarantee`.
+ * Identifies a kind of property, and so what a run must exercise before it can pass. Reports may show another name,
+ * such as "exactly once" for `app: guarantee`.
  */
 export type PropertyKind = keyof typeof REQUIRED_EVIDENCE;

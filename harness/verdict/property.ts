@@ -37,8 +37,8 @@ export const propertySchema = z.discriminatedUnion("state", [
     /** Why the property could not be tested, and what to change. */
     message: z.string(),
     /**
-     * What never happened in the run but is needed to test the property, such as `contested acquires`. Absent if the run itself is
-     * inconclusive.
+     * What never happened in the run but is needed to test the property, such as `contested acquires`. Absent if the
+     * run itself is inconclusive.
      */
     missing: z.array(z.string()).optional(),
   }),
@@ -46,7 +46,10 @@ export const propertySchema = z.discriminatedUnion("state", [
 
 export type Property = z.infer<typeof propertySchema>;
 
-/** A failure that the tested system cannot prevent by design. It is reported as "not guaranteed", and never changes the verdict. */
+/**
+ * A failure that the tested system cannot prevent by design. It is reported as "not guaranteed", and never changes the
+ * verdict.
+ */
 export const notGuaranteedSchema = z.object({
   arm: named.arm,
   /** The property that is not guaranteed. If absent, this applies to all properties. */
@@ -71,7 +74,9 @@ export type Assumption = z.infer<typeof assumptionSchema>;
 /** The result fields from which the verdict is derived. */
 export const verdictSchemaFields = {
   properties: z.array(propertySchema).optional(),
-  /** The properties that were skipped or not applicable, each with a short reason: `fencing: the lock has no tokens`. */
+  /**
+   * The properties that were skipped or not applicable, each with a short reason: `fencing: the lock has no tokens`.
+   */
   leftOut: z.array(z.string()).optional(),
   limits: z.array(notGuaranteedSchema).optional(),
   assumptions: z.array(assumptionSchema).optional(),

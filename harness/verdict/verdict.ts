@@ -8,15 +8,17 @@ type Row = Pick<Property, "state"> & { isKnown?: boolean | undefined };
 export const isNewViolation = ({ state, isKnown }: Row): boolean => state === "violated" && !isKnown;
 export const isKnownViolation = ({ state, isKnown }: Row): boolean => state === "violated" && isKnown === true;
 
-/** Derives a verdict from a property table. An empty table is unknown, and an accepted violation does not fail the run. */
+/**
+ * Derives a verdict from a property table. An empty table is unknown, and an accepted violation does not fail the run.
+ */
 export function verdictOf(properties: readonly Row[]): Verdict {
   if (properties.some(isNewViolation)) return "failed";
   return properties.length > 0 && properties.every(({ state }) => state !== "not tested") ? "passed" : "unknown";
 }
 
 /**
- * Merges property results from several rounds, trials or schedules. Any violation wins. Otherwise a property passes if any attempt
- * tested it, and the counts are summed.
+ * Merges property results from several rounds, trials or schedules. Any violation wins. Otherwise a property passes if
+ * any attempt tested it, and the counts are summed.
  */
 export function mergePropertyResults(properties: readonly Property[]): Property[] {
   const attempts = Map.groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
@@ -44,8 +46,8 @@ function mergeTwo(first: Property, second: Property): Property {
 }
 
 /**
- * Lists the ways in which a property was violated. A finding whose cause was not analyzed, such as a crash in a benchmark, is listed
- * without causes.
+ * Lists the ways in which a property was violated. A finding whose cause was not analyzed, such as a crash in a
+ * benchmark, is listed without causes.
  */
 export const listViolationIncidents = ({
   incidents,

@@ -15,7 +15,10 @@ import {
 import { nearestPrediction, predictOnHeadMachineMs } from "./machine-speed.ts";
 import { MIN_LATENCY_CHANGE_MS } from "./series.ts";
 
-/** Raising the threshold of one of these metrics accepts a slower lock, so the best case then fails only by its own threshold. */
+/**
+ * Raising the threshold of one of these metrics accepts a slower lock, so the best case then fails only by its own
+ * threshold.
+ */
 const ACCEPTS_SLOWER_MEDIAN = ["acquire.p50", "release.p50"];
 const ACCEPTS_SLOWER_TAIL = [...ACCEPTS_SLOWER_MEDIAN, "acquire.p99", "release.p99"];
 
@@ -28,8 +31,8 @@ export function compareBestCases(
 ): ComparedLockMetric[] {
   const [base, head] = sides.map(({ latency }) => latency?.bestCase);
   if (!base || !head) return [];
-  // Noise in the head's best case can make an unchanged lock look slower, so it widens the limits as another machine does.
-  // Noise in the base only makes the head look faster.
+  // Noise in the head's best case can make an unchanged lock look slower, so it widens the limits as another machine
+  // does. Noise in the base only makes the head look faster.
   const isLikeForLike = ranOnSameMachineType(sides) && !isStillNoisy(head);
   const margin = isLikeForLike ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
 

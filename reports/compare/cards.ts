@@ -5,8 +5,8 @@ import { pairBaseAndHeadLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./round-timings.ts";
 
 /**
- * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which are plotted
- * instead.
+ * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which
+ * are plotted instead.
  */
 export function listComparedLockMetrics(base: LockResult, head: LockResult): ComparedLock[] {
   return pairBaseAndHeadLocks(base, head).map(([{ arm }, { arm: other }]) => {

@@ -138,7 +138,10 @@ export function compareResults(
   };
 }
 
-/** Schedules per second mostly measure the fuzzer and the machine, so they affect the verdict only if the user asks for that. */
+/**
+ * Schedules per second mostly measure the fuzzer and the machine, so they affect the verdict only if the user asks for
+ * that.
+ */
 function ungateFuzzerSpeed(pair: BaseAndHeadMetric, { thresholds, gateUnpaired }: CompareOptions): BaseAndHeadMetric {
   if (pair.base.metric !== "schedules" || thresholds?.schedules !== undefined || gateUnpaired) return pair;
   return { ...pair, base: { ...pair.base, gated: false, isInformational: true } };
@@ -169,7 +172,10 @@ function judgeUnpaired(
   return base.seed === head.seed ? judged : excludeSeedDependentMetrics(judged);
 }
 
-/** Whether two Holdfast versions generated different jobs or faults from the same seed and profile. Such rounds cannot be paired. */
+/**
+ * Whether two Holdfast versions generated different jobs or faults from the same seed and profile. Such rounds cannot
+ * be paired.
+ */
 function isPlannedAnew(base: RunResult, head: RunResult): boolean {
   if (base.kind !== "lock" || head.kind !== "lock" || isSameHoldfastBuild(base, head)) return false;
   if (base.plan.faultsText !== head.plan.faultsText)
@@ -306,7 +312,8 @@ export function listRunSettingDifferences(
     note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
   if (base.kind === "lock" && head.kind === "lock") {
-    // Runs must have equal round lengths to be comparable, except with `--sweep`, which chooses each round's length itself.
+    // Runs must have equal round lengths to be comparable, except with `--sweep`, which chooses each round's length
+    // itself.
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
     if (!faultsDifferOnlyBySeed(base, head))
       note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
@@ -329,7 +336,10 @@ export function listRunSettingDifferences(
   return list;
 }
 
-/** Whether a convergence run used the default `--regions`. Results of generator 1 store their default of 3 as if the user had set it. */
+/**
+ * Whether a convergence run used the default `--regions`. Results of generator 1 store their default of 3 as if the
+ * user had set it.
+ */
 function hasDefaultRegions(result: RunResult): boolean {
   if (result.kind !== "converge") return false;
   return result.config.regions === undefined || (result.generator === 1 && !result.replay.includes("--regions"));
@@ -359,8 +369,8 @@ function major(version: string | undefined): string | undefined {
 }
 
 /**
- * Warns if the user's `--threshold` was raised because separate runs are too noisy for it. Otherwise a pass would suggest that it
- * was met.
+ * Warns if the user's `--threshold` was raised because separate runs are too noisy for it. Otherwise a pass would
+ * suggest that it was met.
  */
 function thresholdWarnings(metrics: CompareResult["metrics"], { thresholds }: CompareOptions): string[] {
   const raised = metrics.filter(

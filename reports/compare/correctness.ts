@@ -39,7 +39,8 @@ interface Failure<Result> {
  * fixed ones are reported.
  */
 export function compareCorrectness(base: RunResult, head: RunResult): CorrectnessChange[] {
-  // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same symptoms.
+  // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same
+  // symptoms.
   if (head.known?.some(({ cause }) => cause) && (hasCauses(base) || base.known?.some(({ cause }) => cause)))
     return [
       ...compareFailureCauses(base, head),
@@ -185,8 +186,8 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
 }
 
 /**
- * The total number of rounds that a lock ran. A long simulation stores the rounds of only one of its parts, so multiply by the
- * number of parts.
+ * The total number of rounds that a lock ran. A long simulation stores the rounds of only one of its parts, so multiply
+ * by the number of parts.
  */
 const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
   (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
@@ -225,8 +226,8 @@ export function indexLockSearchFailures(result: ExploreResult): Map<string, Fail
         group: result.lock,
         what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
         shown: "found",
-        // The defect counts as fixed only if the other search ran at least as far with the same seed and faults, and did not report
-        // it even as a symptom of another defect.
+        // The defect counts as fixed only if the other search ran at least as far with the same seed and faults, and
+        // did not report it even as a symptom of another defect.
         isReachedBy: ({ tried, findings, config, seed }) =>
           seed === result.seed &&
           listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
@@ -244,8 +245,8 @@ function convergeFailures(result: ConvergeResult): Map<string, Failure<ConvergeR
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
     const played = (schedules: number) => (other: ConvergeResult) =>
-      // The other run can have retested the failing schedule only if it used the same seed, because the seed generates the
-      // schedules.
+      // The other run can have retested the failing schedule only if it used the same seed, because the seed generates
+      // the schedules.
       (other.seed === seed || schedules === 0) &&
       other.crdts.some((one) => one.name === name && one.schedules >= schedules);
     if (mutant !== undefined) {

@@ -40,14 +40,17 @@ export function listNewDefects(base: RunResult, head: RunResult): CompareResult[
 
 const MAX_DEFECTS = 10;
 
-/** Matches two runs' findings by property and fault. A finding counts as absent only if its faults were injected without causing it. */
+/**
+ * Matches two runs' findings by property and fault. A finding counts as absent only if its faults were injected without
+ * causing it.
+ */
 export function compareFindings<Result extends AppResult | SimulationResult>(
   base: Result,
   head: Result,
 ): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
-  // If each run tested only one program or simulation, match findings regardless of its name, because paths differ between
-  // checkouts.
+  // If each run tested only one program or simulation, match findings regardless of its name, because paths differ
+  // between checkouts.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const isSame = (one: IdentifiedFinding, other: IdentifiedFinding) =>
     (sole || one.subject === other.subject) && (coversFinding(one, other) || coversFinding(other, one));
@@ -68,7 +71,8 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
       if (isAcceptedInBoth(found, base, head)) return { ...row, ...ACCEPTED };
-      // An accepted finding is not new if the base never tested it. The base's search may have stopped at an earlier violation.
+      // An accepted finding is not new if the base never tested it. The base's search may have stopped at an earlier
+      // violation.
       const isExcused = !wasTried && matchesKnownFinding(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
     });
@@ -87,7 +91,9 @@ function describeLockFinding(found: IdentifiedFinding): string {
     : `${title} (${faults.length === 0 ? "without a fault" : `with ${joinWithAnd(faults)}`})`;
 }
 
-/** Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted. */
+/**
+ * Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted.
+ */
 export function compareFailureCauses(base: RunResult, head: RunResult): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   const sole = before.subjects.length === 1 && after.subjects.length === 1;

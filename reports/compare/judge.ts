@@ -32,7 +32,10 @@ type LogRange = readonly [lowest: number, highest: number];
 
 interface MeasuredPair {
   pair: BaseAndHeadMetric;
-  /** How the metric is judged: by a rank test, or as an exact count. If undefined, only a drastic regression can fail it. */
+  /**
+   * How the metric is judged: by a rank test, or as an exact count. If undefined, only a drastic regression can fail
+   * it.
+   */
   by: "test" | "count" | undefined;
   base: number[];
   head: number[];
@@ -71,8 +74,8 @@ export function judgeMetrics(pairs: readonly BaseAndHeadMetric[], options: Compa
 const tendsToHarm = (one: MeasuredPair): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
 
 /**
- * Avoids reporting one slowdown twice: clears `looksWorse` on a lock's informational metrics if a metric that affects the verdict
- * already shows it.
+ * Avoids reporting one slowdown twice: clears `looksWorse` on a lock's informational metrics if a metric that affects
+ * the verdict already shows it.
  */
 function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   const shown = metrics.filter(({ gated, verdict, looksWorse }) => gated && (verdict === "regressed" || looksWorse));
@@ -82,7 +85,10 @@ function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedM
   );
 }
 
-/** The fewest rounds that base and head each need for a regression to be statistically significant, when `gated` metrics are tested. */
+/**
+ * The fewest rounds that base and head each need for a regression to be statistically significant, when `gated` metrics
+ * are tested.
+ */
 function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): number {
   if (gated === 0) return 0;
   if (simulated) return 2;
@@ -125,8 +131,8 @@ function measure(pair: BaseAndHeadMetric, options: CompareOptions): MeasuredPair
 }
 
 /**
- * Chooses between a rank test and an exact count for a metric, using only the base run. Otherwise the head run could evade the test
- * with fewer requests or a varying count.
+ * Chooses between a rank test and an exact count for a metric, using only the base run. Otherwise the head run could
+ * evade the test with fewer requests or a varying count.
  */
 function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): MeasuredPair["by"] {
   if (!base.gated) return undefined;
@@ -147,8 +153,8 @@ function isSteady(rounds: readonly number[], threshold: number): boolean {
 const LEAST_FOR_INTERVAL = 6;
 
 /**
- * Estimates the shift between paired rounds. Virtual time has no machine noise, so with few pairs their range serves as the
- * interval. A t-interval would be wrong: one extreme round can widen it enough to hide that every round is worse.
+ * Estimates the shift between paired rounds. Virtual time has no machine noise, so with few pairs their range serves as
+ * the interval. A t-interval would be wrong: one extreme round can widen it enough to hide that every round is worse.
  */
 function shiftOfPairs(differences: readonly number[], simulated: boolean): ShiftEstimate {
   const ranked = hodgesLehmann(differences, level);
@@ -174,7 +180,8 @@ function judge(
   const { group, step, metric, name, unit, better } = pair.base;
   const isFar = isFarWorse(one, options);
   const { verdict, note } = isFar ? FAR_WORSE : judgeByMethod(one, pAdjusted ?? 1, testedMetrics, options);
-  // Show a range where a 95% interval would mislead. Between stored runs, for example, an interval would ignore machine drift.
+  // Show a range where a 95% interval would mislead. Between stored runs, for example, an interval would ignore machine
+  // drift.
   const isRange =
     by === "count" ||
     !(options.paired || options.simulated) ||
@@ -183,8 +190,8 @@ function judge(
   const shown = (series: MetricSeries, rounds: number[]) =>
     series.hasTooFewSamples ? null : ((options.paired ? undefined : series.overall) ?? medianOf(rounds));
   const [before, after] = [shown(pair.base, base), shown(pair.head, head)];
-  // Report the statistically estimated shift only for timings from paired rounds. Otherwise, compute the change from the displayed
-  // base and head values.
+  // Report the statistically estimated shift only for timings from paired rounds. Otherwise, compute the change from
+  // the displayed base and head values.
   const isOfPairs = by !== "count" && (options.paired || options.simulated);
   const effect = !isOfPairs && before && after ? after / before - 1 : Math.expm1(shift.estimate);
   return {
@@ -305,15 +312,22 @@ export type RegressionThresholds = Readonly<Record<string, number>>;
 export interface CompareOptions {
   /** True: rounds with the same number were interleaved (`compare --run`). False: two stored results. */
   paired: boolean;
-  /** True if base and head were simulated with the same seed, so that their rounds can be paired even across separate runs. */
+  /**
+   * True if base and head were simulated with the same seed, so that their rounds can be paired even across separate
+   * runs.
+   */
   simulated?: boolean;
   /** The number of initial warm-up rounds to discard from both runs. */
   warmupRounds?: number;
   /** The smallest relative changes that count, 0.05 for 5 %. They override the defaults. */
   thresholds?: RegressionThresholds;
-  /** True for `--gate-unpaired`: a slowdown can fail the comparison even though base and head were not run interleaved. */
+  /**
+   * True for `--gate-unpaired`: a slowdown can fail the comparison even though base and head were not run interleaved.
+   */
   gateUnpaired?: boolean;
-  /** True: unclear raw timings make a comparison of stored results inconclusive, even if the best-case cost is clear. */
+  /**
+   * True: unclear raw timings make a comparison of stored results inconclusive, even if the best-case cost is clear.
+   */
   strict?: boolean;
   /** True: an inconclusive comparison passes. */
   allowInconclusive?: boolean;

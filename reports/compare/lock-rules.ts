@@ -28,7 +28,10 @@ import { hasSameFaultsAndServers } from "./seeds.ts";
 import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 
 export const DEFAULT_THRESHOLD = 0.15;
-/** Factors that widen a timing's regression limit if the runs used different machines, or if machine stalls affected a benchmark. */
+/**
+ * Factors that widen a timing's regression limit if the runs used different machines, or if machine stalls affected a
+ * benchmark.
+ */
 export const THRESHOLD_WIDENING_FACTORS = { otherMachine: 1.5, disturbed: 2.5 } as const;
 export const NOISY_MACHINE_NOTE = "the machine disturbed a latency benchmark";
 
@@ -97,7 +100,10 @@ export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name"
   head: number;
   /** The lowest and highest head/base ratio that is consistent with the measurements. */
   interval: readonly [number, number];
-  /** Machine noise that the timing's confidence interval does not cover. `unknown`: neither a reference nor stalls were measured. */
+  /**
+   * Machine noise that the timing's confidence interval does not cover. `unknown`: neither a reference nor stalls were
+   * measured.
+   */
   noise?: "stalls" | "other speed" | "unknown" | undefined;
 }
 
@@ -174,8 +180,8 @@ function judgeExact(
 }
 
 /**
- * Whether a cost metric, such as round trips per acquire, can fail the comparison. Raising the related timing's threshold exempts
- * the cost, unless the cost has its own threshold.
+ * Whether a cost metric, such as round trips per acquire, can fail the comparison. Raising the related timing's
+ * threshold exempts the cost, unless the cost has its own threshold.
  */
 const isCauseGated = (name: string, explains: string, thresholds: RegressionThresholds): boolean =>
   userThresholdOfMetric(name, thresholds) !== undefined || !isThresholdRaised(explains, thresholds);
@@ -203,8 +209,8 @@ function judgeCount(
   };
   const row: ComparedLockMetric = { ...judgeChange(change, threshold), rule: "count" };
   if (row.verdict === "unchanged") return [row];
-  // Small failure counts always have wide confidence intervals, so only flag them as imprecise. If the head run had no failures, it
-  // cannot be worse.
+  // Small failure counts always have wide confidence intervals, so only flag them as imprecise. If the head run had no
+  // failures, it cannot be worse.
   if (row.verdict === "inconclusive" && !row.looksWorse)
     return [head.seen === 0 ? { ...row, verdict: "unchanged", note: null } : { ...row, isImprecise: true }];
   if (!hasSameFaultsAndServers(sides[0].result, sides[1].result))
@@ -218,8 +224,8 @@ function judgeCount(
 
 function judgeTiming(change: MetricChange, thresholds: RegressionThresholds, margin: number): ComparedLockMetric {
   const { metric, noise, threshold = DEFAULT_THRESHOLD } = change;
-  // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same slowdown moves
-  // them.
+  // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same
+  // slowdown moves them.
   const inherited = Math.max(threshold, userThresholdOfMetric(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
   const row: ComparedLockMetric = {
     ...judgeChange(change, userThresholdOfMetric(metric, thresholds) ?? inherited, margin),
@@ -229,7 +235,10 @@ function judgeTiming(change: MetricChange, thresholds: RegressionThresholds, mar
   return { ...inconclusive(row, NOISY_MACHINE_NOTE), looksWorse: row.looksWorse === true };
 }
 
-/** Flags two runs whose reference timings differ enough to indicate different hardware, which also distorts ratios to the reference. */
+/**
+ * Flags two runs whose reference timings differ enough to indicate different hardware, which also distorts ratios to
+ * the reference.
+ */
 const compareSpeeds = (base: number, head: number): MetricChange["noise"] =>
   Math.max(base / head, head / base) > THRESHOLD_WIDENING_FACTORS.otherMachine ? "other speed" : undefined;
 
@@ -305,7 +314,10 @@ function comparePlainRate(
   ];
 }
 
-/** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
+/**
+ * Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the
+ * same time.
+ */
 export function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): MetricChange => {
@@ -326,7 +338,10 @@ export function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements):
   });
 }
 
-/** The lower bound for the ratio of throughput with and without the lock, because the relative error of zero is undefined. */
+/**
+ * The lower bound for the ratio of throughput with and without the lock, because the relative error of zero is
+ * undefined.
+ */
 const SMALLEST_SHARE = 0.001;
 
 function estimateShare({ fullLoad }: LockMeasurements): (EstimateWithInterval & { withoutLock: number }) | undefined {

@@ -1,4 +1,5 @@
-// Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing nothing.
+// Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing
+// nothing.
 
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import { COVERAGE_BESIDE_FINDINGS } from "../../harness/results/app-schema.ts";
@@ -40,7 +41,10 @@ export function findCounterpartInHeadRun(group: string, base: RunResult, head: R
     : after.find((name) => name === group);
 }
 
-/** Pairs each lock's measurements in the base run with those in the head run. Locks that the head did not run are skipped. */
+/**
+ * Pairs each lock's measurements in the base run with those in the head run. Locks that the head did not run are
+ * skipped.
+ */
 export function pairBaseAndHeadLocks(
   base: RunResult,
   head: RunResult,
@@ -52,7 +56,10 @@ export function pairBaseAndHeadLocks(
   });
 }
 
-/** Lists the benchmark metrics that the head run lacks. Empty if the head used an older Holdfast version, which may not measure them. */
+/**
+ * Lists the benchmark metrics that the head run lacks. Empty if the head used an older Holdfast version, which may not
+ * measure them.
+ */
 export function listBenchmarksMissingInHead(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (head.tool.version.localeCompare(base.tool.version, "en", { numeric: true }) < 0) return [];
   const lost = { change: "unknown", base: "measured", head: NOT_TESTED, fails: false, blocks: true } as const;
@@ -104,7 +111,10 @@ export function matchBaseAndHeadMetrics(base: RunResult, head: RunResult): Match
 
 export const isMeasuredInBothRuns = (match: Match): match is BaseAndHeadMetric => match.head !== undefined;
 
-/** Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not record them. */
+/**
+ * Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not
+ * record them.
+ */
 const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
 
 /** Lists the metrics that the head measured in fewer rounds than the base. */
@@ -116,8 +126,8 @@ export function listMetricsMissingInHead(
   if (head.status === "interrupted") return [];
   const hasSameRounds =
     base.kind === "lock" && head.kind === "lock" && base.arms[0]?.rounds.length === head.arms[0]?.rounds.length;
-  // Check only the sweep steps that both runs measured. Two rate sweeps may try different rates while they search for the highest
-  // sustainable one.
+  // Check only the sweep steps that both runs measured. Two rate sweeps may try different rates while they search for
+  // the highest sustainable one.
   const steps = new Set(matches.filter(isMeasuredInBothRuns).map(({ base: { group, step } }) => `${group}\n${step}`));
   return matches.flatMap(({ base: { group, step, metric, name, rounds }, head: other }) => {
     const kept = other?.rounds.size ?? 0;
@@ -162,14 +172,18 @@ export function listLoadsNoLongerSustained(
   });
 }
 
-/** Whether the workers kept up with a load. In a rate sweep, a success above a rate that already failed counts as luck. */
+/**
+ * Whether the workers kept up with a load. In a rate sweep, a success above a rate that already failed counts as luck.
+ */
 function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
   const knee = sweep?.knees?.find(({ arm }) => arm === load.name);
   if (knee && "value" in load) return load.value <= (knee.heldPerSecond ?? 0);
   return load.backlog !== undefined && !hasGrowingBacklog(load);
 }
 
-/** The routes that were tested in the base run but not in the head run. A route that always fails is not even recorded. */
+/**
+ * The routes that were tested in the base run but not in the head run. A route that always fails is not even recorded.
+ */
 export function listRoutesNoLongerTested(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (base.kind !== "simulation" || head.kind !== "simulation") return [];
   return (base.routes ?? []).flatMap(({ route, grade }): CorrectnessChange[] => {
@@ -179,7 +193,10 @@ export function listRoutesNoLongerTested(base: RunResult, head: RunResult): Corr
   });
 }
 
-/** Whether the `jobs` property is untested only because the baseline had too few duplicates. The options cause that, not the lock. */
+/**
+ * Whether the `jobs` property is untested only because the baseline had too few duplicates. The options cause that, not
+ * the lock.
+ */
 const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
   result.kind === "lock" &&
   row.name === "jobs" &&
@@ -228,7 +245,10 @@ export function listPropertiesNotPassedInHead(
   return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
 }
 
-/** Whether the head merely lacks a situation that occurred in the base by chance. A lock's trials and search always create theirs. */
+/**
+ * Whether the head merely lacks a situation that occurred in the base by chance. A lock's trials and search always
+ * create theirs.
+ */
 const wasTestedByChance = ({ name }: Property, base: RunResult, { leftOut = [] }: RunResult): boolean =>
   !(base.kind === "lock" && (base.trials ?? base.explored)) &&
   leftOut.some((line) => line.startsWith(`${name}: `) && isMissingSituation(line));
@@ -236,7 +256,10 @@ const wasTestedByChance = ({ name }: Property, base: RunResult, { leftOut = [] }
 export const isSameHoldfastBuild = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
   one.version === other.version && one.commit === other.commit;
 
-/** Whether the head should have a property of the same name. Names change with the version, the lock, a fix or an assertion's code. */
+/**
+ * Whether the head should have a property of the same name. Names change with the version, the lock, a fix or an
+ * assertion's code.
+ */
 function keepsName({ name, arm = "" }: Property, base: RunResult, head: RunResult): boolean {
   if (name === COVERAGE_BESIDE_FINDINGS && head.status === "passed") return false;
   if (!isSameHoldfastBuild(base, head) || !listGroups(head).includes(arm)) return false;

@@ -11,14 +11,14 @@ interface Margin {
 }
 
 /**
- * The tolerance for comparing how long a fault may last before a lock fails. The search measures that in steps of this size, and
- * random packet delays can shift it by one step.
+ * The tolerance for comparing how long a fault may last before a lock fails. The search measures that in steps of this
+ * size, and random packet delays can shift it by one step.
  */
 const NOISE_MS = 50;
 
 /**
- * Lists the changes in how long each fault may last before the lock fails. These times come from virtual time, so they need no
- * statistics.
+ * Lists the changes in how long each fault may last before the lock fails. These times come from virtual time, so they
+ * need no statistics.
  */
 export function compareFaultTolerances(base: ExploreResult, head: ExploreResult): CorrectnessChange[] {
   const ofBase = marginsOf(base);

@@ -3,7 +3,10 @@ import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 
-/** A run's fault plan as text without the targets, which the seed picks, so that runs with different seeds can be compared. */
+/**
+ * A run's fault plan as text without the targets, which the seed picks, so that runs with different seeds can be
+ * compared.
+ */
 const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
 
 /**
@@ -40,7 +43,10 @@ const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
   simulation: "individual schedules",
 };
 
-/** Lists what cannot be compared across seeds. `harness app` is barely affected, because its faults are triggered by jobs. */
+/**
+ * Lists what cannot be compared across seeds. `harness app` is barely affected, because its faults are triggered by
+ * jobs.
+ */
 export function listNotComparableAcrossSeeds(base: RunResult, head: RunResult): string[] {
   const leftOut = LEFT_OUT[base.kind];
   if (base.seed === head.seed || leftOut === undefined) return [];

@@ -111,8 +111,9 @@ const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] 
 const WAIT = "grant.p99";
 
 /**
- * Extracts each lock's highest sustained rate, and its metrics at each sweep step. Under overload, latency only reflects the round's
- * length, so only steps that the base run sustained are compared, even if the head run did not sustain them.
+ * Extracts each lock's highest sustained rate, and its metrics at each sweep step. Under overload, latency only
+ * reflects the round's length, so only steps that the base run sustained are compared, even if the head run did not
+ * sustain them.
  */
 function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
@@ -130,8 +131,8 @@ function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): Me
 }
 
 /**
- * The highest sustained job rate in each round of a sweep. The overall value is omitted, because it moves in steps and can hide
- * changes in the rounds.
+ * The highest sustained job rate in each round of a sweep. The overall value is omitted, because it moves in steps and
+ * can hide changes in the rounds.
  */
 function kneeSeries({ arm }: SaturationPoint, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
@@ -164,7 +165,8 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       const value = read(round) ?? undefined;
       return value === undefined ? [] : [[round.round, value] as const];
     });
-    // Ratios to zero are undefined, so skip metrics with a zero value. A gated metric that drops to zero must still count.
+    // Ratios to zero are undefined, so skip metrics with a zero value. A gated metric that drops to zero must still
+    // count.
     if (!GATED_FIGURES.has(metric) && values.some(([, value]) => value === 0)) return [];
     return {
       group: arm.name,
@@ -175,8 +177,8 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       better,
       gated: GATED_FIGURES.has(metric),
       isExtreme: metric === "starvation",
-      // Compare Redis commands as an exact count only without contention. With contention, their number depends on how long workers
-      // wait.
+      // Compare Redis commands as an exact count only without contention. With contention, their number depends on how
+      // long workers wait.
       isCount: metric === "commands" && !arm.hotKeys,
       floor: unit === "ms" ? MIN_LATENCY_CHANGE_MS : 0,
       overall: read(arm) ?? undefined,

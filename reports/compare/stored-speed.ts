@@ -12,8 +12,8 @@ import { hasSameFaultsAndServers } from "./seeds.ts";
 import { judgeByFactor } from "./unreferenced.ts";
 
 /**
- * Compares the speed of two stored lock runs, relative to their reference timings if both have them. Otherwise, only a slowdown too
- * large for any machine difference fails.
+ * Compares the speed of two stored lock runs, relative to their reference timings if both have them. Otherwise, only a
+ * slowdown too large for any machine difference fails.
  * @param metrics the metrics as judged by their raw values
  */
 export function compareSpeedOfStoredRuns(
@@ -44,14 +44,20 @@ export function compareSpeedOfStoredRuns(
   );
 }
 
-/** Keeps an unclear raw metric out of the verdict, unless the user asked for that metric with `--threshold` or `--strict`. */
+/**
+ * Keeps an unclear raw metric out of the verdict, unless the user asked for that metric with `--threshold` or
+ * `--strict`.
+ */
 function tolerateNoise(metric: ComparedMetric, { strict, thresholds }: CompareOptions): ComparedMetric {
   if (metric.verdict !== "inconclusive" || metric.rule === "count") return metric;
   if (strict || userThresholdOfMetric(metric.metric, thresholds) !== undefined) return metric;
   return isBestCase(metric) ? metric : { ...metric, looksWorse: false, isImprecise: true };
 }
 
-/** Makes a rise in commands per job inconclusive if redelivered jobs can explain it. Their number and timing vary between runs. */
+/**
+ * Makes a rise in commands per job inconclusive if redelivered jobs can explain it. Their number and timing vary
+ * between runs.
+ */
 function allowForRedeliveries(metric: ComparedMetric, base: LockResult, head: LockResult): ComparedMetric {
   if (metric.metric !== "commands" || metric.verdict !== "regressed" || base.sweep) return metric;
   const inconclusive = (note: string): ComparedMetric => ({
@@ -82,8 +88,8 @@ function countAcquires({ arms }: LockResult, lock: string | undefined): { comman
 }
 
 /**
- * Whether reference round trips can normalize both runs. Under `--rate max` or a sweep, saturated workers slow the reference as much
- * as the lock, which would hide a regression.
+ * Whether reference round trips can normalize both runs. Under `--rate max` or a sweep, saturated workers slow the
+ * reference as much as the lock, which would hide a regression.
  */
 function canUseReference(base: LockResult, head: LockResult): boolean {
   if (![base, head].every(hasSteadyLoad) || base.simulated !== head.simulated) return false;
@@ -98,8 +104,8 @@ export const hasSteadyLoad = ({ sweep, arms }: LockResult): boolean =>
 function besideReferences(metric: ComparedMetric): ComparedMetric {
   const { verdict, gated, effect, threshold, better } = metric;
   if (verdict === "regressed") return metric;
-  // Command and job counts do not depend on machine speed. Faults make them vary slightly between rounds, so the median decides
-  // whether they changed.
+  // Command and job counts do not depend on machine speed. Faults make them vary slightly between rounds, so the median
+  // decides whether they changed.
   if (metric.metric === "commands" || metric.metric === "achieved") {
     const harm = (better === "lower" ? 1 : -1) * Math.log1p(effect ?? 0);
     const hasStayed = gated && verdict === "inconclusive" && harm < Math.log1p(threshold);

@@ -1,14 +1,17 @@
 // Compares the latency percentiles of a lock in two stored results.
 //
-// A busy machine adds rare, long stalls, so a tail does not scale with the machine's speed as a median does. The PING round trips of the
-// head's run suffer the same stalls. A tail has regressed only if neither the base's tail nor those stalls can account for it.
+// A busy machine adds rare, long stalls, so a tail does not scale with the machine's speed as a median does. The PING
+// round trips of the head's run suffer the same stalls. A tail has regressed only if neither the base's tail nor those
+// stalls can account for it.
 
 import type { Latency, LatencyBenchmark } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
 import { hasEnoughSamples, quantileConfidenceBounds } from "../../harness/statistics/quantiles.ts";
 import type { LockCall } from "../summary/reference.ts";
 
-/** The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs. */
+/**
+ * The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs.
+ */
 export interface LockAndPingLatencies {
   calls: Latency;
   reference: Latency | undefined;
@@ -23,7 +26,10 @@ export interface TailComparison {
   headAtLeastMs: number;
 }
 
-/** Compares a tail latency quantile between base and head. Undefined if either run has too few samples, or lacks a histogram. */
+/**
+ * Compares a tail latency quantile between base and head. Undefined if either run has too few samples, or lacks a
+ * histogram.
+ */
 export function compareTailLatency(
   baseSlices: readonly LockAndPingLatencies[],
   headSlices: readonly LockAndPingLatencies[],
@@ -67,8 +73,8 @@ export function compareQuantile(
 }
 
 /**
- * The confidence bounds of a latency quantile, widened to be consistent with every time slice of the run. A machine stall delays
- * calls in only one slice, while slower code shows in all.
+ * The confidence bounds of a latency quantile, widened to be consistent with every time slice of the run. A machine
+ * stall delays calls in only one slice, while slower code shows in all.
  */
 const boundsMs = (
   all: LockAndPingLatencies,
@@ -88,8 +94,8 @@ export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, cal
     .filter(({ calls }) => calls.count > 0);
 
 /**
- * The highest tail latency that stalls of the head's machine can explain. A call that lasts n round trips is n times as likely as a
- * PING to be hit by a stall, and can be hit n times.
+ * The highest tail latency that stalls of the head's machine can explain. A call that lasts n round trips is n times as
+ * likely as a PING to be hit by a stall, and can be hit n times.
  */
 function explainedByMachineMs(base: LockAndPingLatencies, head: LockAndPingLatencies, share: number): number {
   if (!base.reference || !head.reference) return 0;

@@ -25,8 +25,8 @@ interface Compared {
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
 /**
- * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes only
- * with `allowInconclusive`, and never if the head was interrupted, or did not test what it must.
+ * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes
+ * only with `allowInconclusive`, and never if the head was interrupted, or did not test what it must.
  */
 export function decideComparisonVerdict(
   { metrics, correctness, rounds, of, head, lacksRedis, settled }: Compared,
@@ -61,7 +61,8 @@ export function decideComparisonVerdict(
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head run was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
-  // Ignore a lock run's own UNKNOWN status, and use its properties instead. The status may only reflect a missing no-lock baseline.
+  // Ignore a lock run's own UNKNOWN status, and use its properties instead. The status may only reflect a missing
+  // no-lock baseline.
   if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))
     return outcome("inconclusive", "unknown", NO_VERDICT);
   if (blocking.length > 0)
@@ -202,15 +203,18 @@ function whyInconclusive(
   return sentences([...reasons, ...more]);
 }
 
-/** Whether `compare --run` must repeat its rounds to confirm a regression. That is needed only if machine noise may have caused it. */
+/**
+ * Whether `compare --run` must repeat its rounds to confirm a regression. That is needed only if machine noise may have
+ * caused it.
+ */
 export function regressionNeedsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
   const hasMoreCommands = metrics.some((one) => isCounted(one) && one.verdict === "regressed");
   return verdict === "regressed" && !simulated && !hasMoreCommands;
 }
 
 /**
- * Combines a comparison with its confirmation run. A slowdown counts only if both show it, while a correctness failure counts in
- * either.
+ * Combines a comparison with its confirmation run. A slowdown counts only if both show it, while a correctness failure
+ * counts in either.
  */
 export function confirmComparison(first: CompareResult, second: CompareResult, options: CompareOptions): CompareResult {
   const metrics = first.metrics.map((metric) => {

@@ -44,7 +44,10 @@ export function listConvergeDefects(result: ConvergeResult): Defect[] {
   });
 }
 
-/** Headlines for oracles whose titles do not fit every failure, such as a duplicate. The titles stay, because known findings store them. */
+/**
+ * Headlines for oracles whose titles do not fit every failure, such as a duplicate. The titles stay, because known
+ * findings store them.
+ */
 const HEADLINES: Readonly<Record<string, string>> = {
   "SYNC-CHANGED": "The only writer's data changed without an edit",
 };

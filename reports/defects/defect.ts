@@ -3,8 +3,8 @@ import type { IdentifiedFinding } from "../../harness/results/tested.ts";
 import type { Markup } from "../html/markup.ts";
 
 /**
- * One bug, as every command and format shows it. The files in this folder build it from a stored result. Its texts are not
- * escaped, because each format does that itself.
+ * One bug, as every command and format shows it. The files in this folder build it from a stored result. Its texts are
+ * not escaped, because each format does that itself.
  *
  * ```
  * 1) title                                   place

@@ -6,7 +6,10 @@ import { type DefectStep, foldRepeatedSteps } from "./defect.ts";
 
 const LONG_KEY = 24;
 
-/** Returns a function that cuts long lock names to their last segment, and replaces random tokens with `<token 1>` and so on. */
+/**
+ * Returns a function that cuts long lock names to their last segment, and replaces random tokens with `<token 1>` and
+ * so on.
+ */
 export function makeShortener(evidence: readonly Evidence[]): (text: string) => string {
   const keys = [...new Set(evidence.flatMap(({ key = "" }) => (key.length > LONG_KEY ? key : [])))];
   const tokens: string[] = [];

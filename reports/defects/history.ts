@@ -1,4 +1,5 @@
-// Builds a defect from findings whose evidence is an excerpt of a history: those of locks, and of `harness app` under load.
+// Builds a defect from findings whose evidence is an excerpt of a history: those of locks, and of `harness app` under
+// load.
 
 import type { Evidence } from "../../harness/contracts/check.ts";
 import {

@@ -13,7 +13,9 @@ import { listLockDefects } from "./lock.ts";
 import { noteUnreachableGuarantee } from "./log-line.ts";
 import { listSimulationDefects } from "./simulation.ts";
 
-/** The defects that fail a run. Their numbers depend only on the stored result, so `harness accept` finds them again. */
+/**
+ * The defects that fail a run. Their numbers depend only on the stored result, so `harness accept` finds them again.
+ */
 export const listDefects = (result: Result): Defect[] => sortOutDefects(result).failing;
 
 /** The defects that a comparison found only in its head run. Older comparisons store only their findings. */
@@ -83,7 +85,10 @@ function describeUnexplained(found: readonly IdentifiedFinding[], defects: reado
 const RESUME_LOCKING =
   "Make the lock use Redis again after a failure. Look for a flag that an error handler sets, or a client that stops reconnecting.";
 
-/** Says what is new about a lock's defect that is accepted under other faults. A result keeps only one example of each cause. */
+/**
+ * Says what is new about a lock's defect that is accepted under other faults. A result keeps only one example of each
+ * cause.
+ */
 function explainNovelty(defect: Defect, news: readonly IdentifiedFinding[], { known = [] }: Result): Defect {
   const [first] = news.toSorted((a, b) => (a.faults?.length ?? 0) - (b.faults?.length ?? 0));
   if (!first?.cause || !known.some(({ cause }) => defect.findings.some((one) => one.cause === cause))) return defect;

@@ -36,7 +36,8 @@ export function listLockDefects(result: LockResult | ExploreResult, found: reado
   const owners = found.map(({ subject, kind, causes = [] }) =>
     [kind, ...causes].map((tag) => findBug(bugs, subject, tag)).findLast(Boolean),
   );
-  // If another defect accounts for all of a defect's violations, both list them. Otherwise this defect could not be accepted.
+  // If another defect accounts for all of a defect's violations, both list them. Otherwise this defect could not be
+  // accepted.
   const listShared = ({ cause }: LockBug) =>
     found.filter(({ subject, kind }) => !cause.inherent && subject === cause.arm && kind === findingTag(cause.root));
   return bugs.map((bug) => ({

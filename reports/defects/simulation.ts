@@ -75,7 +75,10 @@ function markDuplicate(steps: DefectStep[], { kind, message }: SimulationCounter
     : steps;
 }
 
-/** Titles a lost or repeated job as a real run does. Undefined for any other failure, and for a race with an ordinary event. */
+/**
+ * Titles a lost or repeated job as a real run does. Undefined for any other failure, and for a race with an ordinary
+ * event.
+ */
 function titleHarm({ kind, schedule: { faults } }: SimulationCounterexample): string | undefined {
   if (faults.some(({ meanwhile }) => meanwhile)) return undefined;
   return titleJobHarm(

@@ -56,7 +56,10 @@ function describeEntry(entry: TimelineEntry, isMarked: boolean): DefectStep[] {
   return delay ? [{ ...command, note: delay }] : [command, { atMs, actor, isFault: true, text: fault }];
 }
 
-/** Describes a fault whose command never reached its server. The timeline has it as `SET a: was killed before the command was sent`. */
+/**
+ * Describes a fault whose command never reached its server. The timeline has it as
+ * `SET a: was killed before the command was sent`.
+ */
 function describeFaultEntry(entry: TimelineEntry): string {
   const [, text, effect] = /^(.*): (.*)$/.exec(entry.fault ? `${entry.text}: ${entry.fault}` : entry.text) ?? [];
   if (!text || !effect) return entry.text;
@@ -79,7 +82,10 @@ function foldTransactions(steps: readonly DefectStep[]): DefectStep[] {
   return folded;
 }
 
-/** A timeline notes a kill at the command that it was aimed at. Commands that were sent right behind that one still came first. */
+/**
+ * A timeline notes a kill at the command that it was aimed at. Commands that were sent right behind that one still came
+ * first.
+ */
 function moveKillsAfterCommands(timeline: readonly TimelineEntry[]): TimelineEntry[] {
   const entries = timeline.map((entry) => ({ ...entry }));
   for (const [index, entry] of entries.entries()) {

@@ -9,8 +9,10 @@ type Finding = AppResult["findings"][number];
 const describeConsequence = ({ message }: Finding): string => message.replace(/^A job/, "Likewise, a job");
 
 /**
- * Findings with the same outcome and the same fix, or else the same explanation, are one defect, which shows the most common of their faults.
- * @param ofRedelivery the defects of the redelivery search, which come first. Each takes the findings that its fix repairs too
+ * Findings with the same outcome and the same fix, or else the same explanation, are one defect, which shows the most
+ * common of their faults.
+ * @param ofRedelivery the defects of the redelivery search, which come first. Each takes the findings that its fix
+ * repairs too
  */
 export function listWorkerDefects(
   findings: readonly Finding[],

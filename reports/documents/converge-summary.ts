@@ -6,12 +6,15 @@ import { describeExhaustiveCoverage } from "../summary/converge.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 
 const MAX_ROWS = 6;
-/** A list of caveats is cut after about this many characters, so that it takes at most three lines. The report has all of them. */
+/**
+ * A list of caveats is cut after about this many characters, so that it takes at most three lines. The report has all
+ * of them.
+ */
 const MAX_NOTE_LENGTH = 160;
 
 /**
- * Builds the terminal summary of `harness converge`. Undefined for `--zoo`, which prints its list of deliberately broken CRDTs
- * instead.
+ * Builds the terminal summary of `harness converge`. Undefined for `--zoo`, which prints its list of deliberately
+ * broken CRDTs instead.
  */
 export function summariseConvergence(result: ConvergeResult): TerminalSummary | undefined {
   if (result.mode === "zoo") return undefined;

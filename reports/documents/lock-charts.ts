@@ -22,8 +22,8 @@ import {
 type DrawnArms = readonly LockChartSeries<ArmResult>[];
 
 /**
- * The charts at the top of a lock report, or undefined if the run had no jobs. A failed run shows its finding instead of the example
- * duplicate.
+ * The charts at the top of a lock report, or undefined if the run had no jobs. A failed run shows its finding instead
+ * of the example duplicate.
  */
 export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
   const arms = timed.filter(({ arm }) => locksAndMainBaseline(result).includes(arm));

@@ -16,7 +16,10 @@ import { toneOfDuplicates } from "./lock-tables.ts";
 const PLAIN_HEADING = html`<th scope="row">Without<small>${ALREADY_DONE_CHECK_LABEL}</small></th>`;
 const CAREFUL_HEADING = html`<th scope="row">With<small>${ALREADY_DONE_CHECK_LABEL}</small></th>`;
 
-/** Draws the table of duplicate jobs: rows with and without the "already done?" check, and a column for no lock and for each lock. */
+/**
+ * Draws the table of duplicate jobs: rows with and without the "already done?" check, and a column for no lock and for
+ * each lock.
+ */
 export function drawDuplicateJobsTable(result: LockResult): Markup {
   const { plainHandler } = result;
   const { label } = lockMetrics.duplicates;

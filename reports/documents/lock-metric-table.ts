@@ -29,8 +29,8 @@ import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } fr
 import { countTableCell, emptyTableCell, plainTableCell, toneOfDuplicates } from "./lock-tables.ts";
 
 /**
- * The indent of a table's sub-rows. It uses no-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints
- * ordinary spaces.
+ * The indent of a table's sub-rows. It uses no-break spaces, because HTML and Markdown would drop ordinary ones. The
+ * terminal prints ordinary spaces.
  */
 const INDENT = "\u00a0\u00a0";
 
@@ -47,7 +47,10 @@ export const metricTable = (result: LockResult): ReportTable | undefined => tabl
 export const lockOrBaselineLabel = (arm: ArmResult): string =>
   arm.role === "lock" ? lockColumnHeading(arm) : "no lock";
 
-/** Chooses the acquire latency for the report's histogram: from the latency benchmark if there was one, or else from the job rounds. */
+/**
+ * Chooses the acquire latency for the report's histogram: from the latency benchmark if there was one, or else from the
+ * job rounds.
+ */
 export function chooseAcquireLatencyMetric(result: LockResult): LatencyMetric {
   const { acquire, acquireOutsideFaults, acquireInRounds } = lockMetrics;
   return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;
@@ -222,8 +225,8 @@ function latencyRows(metric: LatencyMetric, columns: readonly LockMeasurements[]
 }
 
 /**
- * A label suffix that counts jobs without a latency sample. They are the slowest jobs, so omitting them silently would flatter the
- * percentiles.
+ * A label suffix that counts jobs without a latency sample. They are the slowest jobs, so omitting them silently would
+ * flatter the percentiles.
  */
 function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly LockMeasurements[]): string {
   const missing = Math.max(

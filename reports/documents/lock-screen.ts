@@ -112,10 +112,12 @@ function listNotGuaranteed(result: LockResult): string[] {
 
 function listNotTested({ power, config, plan, leftOut = [] }: LockResult): string[] {
   if (power === null) return [];
-  // Omit the terminal's "Not tested" lines for renewal and fencing if the lock lacks those features. The full report lists them.
+  // Omit the terminal's "Not tested" lines for renewal and fencing if the lock lacks those features. The full report
+  // lists them.
   const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
   const lines = skipped.map((line) => `Not tested: ${line}.`);
-  // Suggest no next step if the job handler uses a "done" marker, because the report's advice on that handler already gives one.
+  // Suggest no next step if the job handler uses a "done" marker, because the report's advice on that handler already
+  // gives one.
   if (plan.handler === "done marker") return lines;
   return [
     ...lines,

@@ -20,7 +20,10 @@ interface Measure {
   shown?(arm: ArmResult): boolean;
 }
 
-/** Builds the table of job outcomes for every lock and baseline, including the baseline without the "already done?" check. */
+/**
+ * Builds the table of job outcomes for every lock and baseline, including the baseline without the "already done?"
+ * check.
+ */
 export const jobOutcomeTable = (result: LockResult): ReportTable => tableOf(result.arms, measures());
 
 const hasMultiples = (arm: ArmResult): boolean =>
@@ -143,7 +146,10 @@ function measures(): Measure[] {
   ];
 }
 
-/** The table rows on lock contention: how long workers wait for a locked key, and how many Redis commands each lock hold costs. */
+/**
+ * The table rows on lock contention: how long workers wait for a locked key, and how many Redis commands each lock hold
+ * costs.
+ */
 const contention: Measure[] = [
   {
     label: "Waited for the lock, p50 / max",

@@ -134,8 +134,8 @@ const describeWarnings = (suspicions: LockResult["findings"]): string[] =>
   );
 
 /**
- * Builds the report's recommendations, such as a suitable TTL. They appear only in HTML and Markdown, because the terminal has no
- * room.
+ * Builds the report's recommendations, such as a suitable TTL. They appear only in HTML and Markdown, because the
+ * terminal has no room.
  */
 function advice(result: LockResult): ReportBlock[] {
   const list = describeLockAdvice(result).map(({ topic, text }) => `${topic}: ${text}`);

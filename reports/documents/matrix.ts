@@ -81,7 +81,10 @@ const gridTable = (result: MatrixResult, locks: readonly Lock[]): ReportTable =>
   ]),
 });
 
-/** The failure causes, most frequent first, each illustrated by one lock/scenario pair. Deliberately broken locks are excluded. */
+/**
+ * The failure causes, most frequent first, each illustrated by one lock/scenario pair. Deliberately broken locks are
+ * excluded.
+ */
 function causesOfCells(result: MatrixResult): Defect[] {
   const onPurpose = deliberatelyBrokenLocks(result);
   const groups = new Map<string, { cell: MatrixCell; cause: FailureCause }[]>();
@@ -170,7 +173,9 @@ function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<str
 
 const nothingBroke = "No finding";
 
-/** Renders the verdict symbol for one lock and scenario in the matrix grid. It links to the evidence, if there is any. */
+/**
+ * Renders the verdict symbol for one lock and scenario in the matrix grid. It links to the evidence, if there is any.
+ */
 function mark(result: MatrixResult, cell: MatrixCell): Markup {
   const { sign, word } = MATRIX_VERDICT_LABELS[cell.verdict];
   const content = html`<span aria-hidden="true">${sign}</span><span class="sr">${sanitizeName(cell.lock)} in ${sanitizeName(cell.scenario)}: ${word} ${describeFailedChecks(cell)}</span>`;
@@ -198,7 +203,9 @@ function opens(cell: MatrixCell): boolean {
   return cell.evidence.length > 0 || isFailedMatrixCell(cell) || cell.verdict === "unknown";
 }
 
-/** Renders the evidence behind the matrix's verdicts. Clicking a verdict in the grid opens its evidence in a side panel. */
+/**
+ * Renders the evidence behind the matrix's verdicts. Clicking a verdict in the grid opens its evidence in a side panel.
+ */
 function cellEvidence(result: MatrixResult): Markup {
   const shown = result.cells.flatMap((cell, index) => (opens(cell) && index < maxCells ? [{ cell, index }] : []));
   if (shown.length === 0) return html``;

@@ -38,7 +38,10 @@ const GRADE_TONES: Record<HttpRouteOutcome["grade"], TextTone> = {
   held: "good",
 };
 
-/** The table of route outcomes. A racing pair's second route goes in the reason column, so that route names fit on one line. */
+/**
+ * The table of route outcomes. A racing pair's second route goes in the reason column, so that route names fit on one
+ * line.
+ */
 function showRoutes(routes: readonly HttpRouteOutcome[]): ReportTable {
   const head = ["route", "result", "why"];
   const rows = routes.map(({ route, grade, detail = "", isPending }) => {

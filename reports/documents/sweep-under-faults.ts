@@ -1,4 +1,5 @@
-// The first screen of a sweep under faults, such as `--sweep ttl`: for each value, the duplicates and the wait after a crash.
+// The first screen of a sweep under faults, such as `--sweep ttl`: for each value, the duplicates and the wait after a
+// crash.
 import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
 import { countPreventableDuplicates, TTL_MARGIN } from "../../harness/results/ttl.ts";
 import { cellText, type ReportDocument, type ReportTable, type TableCell } from "../document.ts";

@@ -146,7 +146,10 @@ function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
     : { head: ["", "Sustained", "Not sustained", "Bottleneck"], align: "lrrl", rows };
 }
 
-/** Explains that at a fixed rate, a refused job waits for the queue's redelivery, so that the lock is not blamed for the delay. */
+/**
+ * Explains that at a fixed rate, a refused job waits for the queue's redelivery, so that the lock is not blamed for the
+ * delay.
+ */
 function describeRedelivery({ config }: LockResult, { points }: ParameterSweep): string[] {
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];

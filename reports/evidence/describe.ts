@@ -51,7 +51,10 @@ export function explainCheckOfFinding(finding: { check: string; class: string })
   return said.length === 0 ? undefined : said.join(" ");
 }
 
-/** Describes the failure of a built-in CRDT check, worded to follow the data type's name. Undefined for a user-defined check. */
+/**
+ * Describes the failure of a built-in CRDT check, worded to follow the data type's name. Undefined for a user-defined
+ * check.
+ */
 export const titleOfOracle = (oracle: string): string | undefined => ORACLES.find(({ name }) => name === oracle)?.title;
 
 export function nameActor(event: Evidence): string {

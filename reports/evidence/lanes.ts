@@ -13,8 +13,8 @@ export interface TimelineLockHold extends TimelineSpan {
   /** The lock's expiry time according to its library, in ms. Undefined if the library reported none. */
   claimEndsMs: number | undefined;
   /**
-   * True if it is unknown when the worker stopped holding the lock. `toMs` is then the latest possible time, or the end of the
-   * excerpt.
+   * True if it is unknown when the worker stopped holding the lock. `toMs` is then the latest possible time, or the end
+   * of the excerpt.
    */
   open: boolean;
 }
@@ -51,8 +51,8 @@ interface LaneDiagram {
 }
 
 /**
- * Lays out a history excerpt as a swimlane diagram, with one lane per job execution, with its lock holds and events. Times are ms
- * since the first event.
+ * Lays out a history excerpt as a swimlane diagram, with one lane per job execution, with its lock holds and events.
+ * Times are ms since the first event.
  */
 export function layOutWorkerTimeline(evidence: readonly Evidence[]): LaneDiagram {
   const first = Math.min(...evidence.map(({ atNs }) => atNs));
@@ -71,7 +71,10 @@ export function layOutWorkerTimeline(evidence: readonly Evidence[]): LaneDiagram
   return { endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
 }
 
-/** Moves events that belong to no job execution into the timeline row of their worker's first execution, if there is one. */
+/**
+ * Moves events that belong to no job execution into the timeline row of their worker's first execution, if there is
+ * one.
+ */
 function withoutStrays(lanes: readonly WorkerTimelineLane[]): WorkerTimelineLane[] {
   return lanes.filter((lane) => {
     const home = lanes.find((other) => other !== lane && other.worker === lane.worker && other.execution !== undefined);
@@ -116,7 +119,10 @@ function isOver({ op, outcome }: Evidence): boolean {
   return op === "release" || op === "lost";
 }
 
-/** Whether an event marks the exact end of a lock hold. Worker deaths and release replies do not, because they are observed late. */
+/**
+ * Whether an event marks the exact end of a lock hold. Worker deaths and release replies do not, because they are
+ * observed late.
+ */
 const showsTheEnd = ({ op, phase }: Evidence): boolean => op === "lost" || (op === "release" && phase === "invoke");
 
 function claimEnd({ atNs, promiseEndsAtNs, validUntilMs, wallMs }: Evidence, atMs: number): number | undefined {

@@ -7,7 +7,10 @@ import { textOfFinding } from "./describe.ts";
 const forOneWorker = (text: string): string =>
   text.replace(/^Two workers/, "Two jobs of one worker").replace(/(other|second) worker/g, "$1 job");
 
-/** The root cause of one schedule's findings. They all describe one incident, so the title can be more specific than for a whole run. */
+/**
+ * The root cause of one schedule's findings. They all describe one incident, so the title can be more specific than for
+ * a whole run.
+ */
 export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause {
   const isOneWorker = isWithinOneWorker(findings);
   const reword = (text: string): string => (isOneWorker ? forOneWorker(text) : text);
@@ -26,22 +29,26 @@ function describeRootCause(findings: readonly Finding[]): FailureCause {
   if (mistake === undefined || root.check === "exclusion") return cause;
   if (told === root) return { ...cause, title: mistake };
   const isLinkUnproven = told.diagnosis?.isObservation && !root.diagnosis?.isObservation;
-  // A violation that merely came before the other findings is shown by itself, because they may be due to another defect.
+  // A violation that merely came before the other findings is shown by itself, because they may be due to another
+  // defect.
   if (isLinkUnproven && root.kind === "violation")
     return {
       ...describeRootCause([root as Finding]),
       findings: [root, ...cause.findings.filter((one) => one !== root)],
     };
   if (told.check !== "exclusion" || isLinkUnproven) return cause;
-  // Say "Too many workers" for a semaphore, which allows several holders. Only a semaphore's mutual exclusion finding has a custom
-  // title.
+  // Say "Too many workers" for a semaphore, which allows several holders. Only a semaphore's mutual exclusion finding
+  // has a custom title.
   const holders = told.title !== undefined ? "Too many workers" : "Two workers";
   return { ...cause, title: `${holders} held the same lock, because ${lowerFirstWord(mistake)}`, why: explanation };
 }
 
 const isGrant = ({ op, phase }: Evidence): boolean => op === "acquire" && phase === "ok";
 
-/** Finds the overlap that a defect's steps show, if its holders ran different jobs. A title about one job would contradict those steps. */
+/**
+ * Finds the overlap that a defect's steps show, if its holders ran different jobs. A title about one job would
+ * contradict those steps.
+ */
 function findOverlapOfOtherJobs(
   { told, findings: [shown] }: FailureCause,
   all: readonly Finding[],

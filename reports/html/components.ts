@@ -48,8 +48,8 @@ export const renderInlineCode = (text: string): HtmlFragment =>
   text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
 /**
- * Prevents line breaks inside hyphenated names such as `set-nx`, before the punctuation that follows them, and inside short
- * quotations.
+ * Prevents line breaks inside hyphenated names such as `set-nx`, before the punctuation that follows them, and inside
+ * short quotations.
  */
 const wholeWords = (text: string): HtmlFragment =>
   text

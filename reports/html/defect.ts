@@ -58,7 +58,10 @@ function renderFindingType(type: NonNullable<Defect["types"]>[number]): Markup {
   return html`<li>${meaning === undefined ? label : renderCollapsibleSection(label, html`<p>${meaning}</p>`)}</li>`;
 }
 
-/** Draws the steps as a sequence diagram, with a lane for each actor. On a narrow screen, the style turns it into a list. */
+/**
+ * Draws the steps as a sequence diagram, with a lane for each actor. On a narrow screen, the style turns it into a
+ * list.
+ */
 function drawLanes(steps: readonly DefectStep[]): Markup {
   if (steps.length === 0) return html``;
   const actors = [...new Set(steps.flatMap(({ actor }) => actor || []))];

@@ -82,7 +82,10 @@ function linkRunFiles({ id }: Result, { defects = [] }: ReportDocument): Markup 
   return html`<p class="files small quiet">Files in this run's folder: ${files.map((file, index) => html`${index > 0 && ", "}<a href="./${file}">${file}</a>`)}</p>`;
 }
 
-/** Renders the top of the HTML report: the headline charts or metrics, the checked properties, and what is not guaranteed. */
+/**
+ * Renders the top of the HTML report: the headline charts or metrics, the checked properties, and what is not
+ * guaranteed.
+ */
 function firstTables(result: Result, document: ReportDocument): Markup {
   const properties = propertyTableOf(result, document);
   const { charts, figures, figureNotes = [] } = document;
@@ -188,8 +191,8 @@ const policyOf = (style: string, script: string) =>
   ].join("; ");
 
 /**
- * Drops the CSS rules whose classes appear in neither the page nor its script. Each rule must be on its own line and start with its
- * classes. Lines that also close a group of rules are kept.
+ * Drops the CSS rules whose classes appear in neither the page nor its script. Each rule must be on its own line and
+ * start with its classes. Lines that also close a group of rules are kept.
  */
 function styleFor(page: string): string {
   const isWhole = (rule: string) => rule.startsWith(".") && rule.split("{").length === rule.split("}").length;
@@ -290,7 +293,10 @@ export function renderBundleHtml(results: readonly Result[]): string {
   });
 }
 
-/** The headline for a bundle of passing reports. It mentions any inconclusive comparison, which `--allow-inconclusive` lets pass. */
+/**
+ * The headline for a bundle of passing reports. It mentions any inconclusive comparison, which `--allow-inconclusive`
+ * lets pass.
+ */
 function whyBundlePasses(results: readonly Result[]): string {
   const open = results.find((result) => result.kind === "compare" && result.verdict === "inconclusive");
   if (open === undefined) return "Nothing was found.";

@@ -10,7 +10,10 @@ export interface Bottleneck {
 
 /** The utilization at which a processor or event loop counts as saturated, because work then mostly waits. */
 const SATURATED = 0.9;
-/** If the median job is enqueued more than this long after its planned time, the load generator is reported as the bottleneck. */
+/**
+ * If the median job is enqueued more than this long after its planned time, the load generator is reported as the
+ * bottleneck.
+ */
 const LATE_JOBS_MS = 20;
 /** The tolerance for late timers. Node's timers fire up to 1 ms late on any machine. */
 const LATE_TIMER_MS = 2;

@@ -173,8 +173,8 @@ function calibrationHeadline({ calibration = [] }: CompareResult): string {
 }
 
 /**
- * Suggests `--threshold` flags from a calibration of the machine's noise. Metrics whose default threshold is wide enough are
- * omitted.
+ * Suggests `--threshold` flags from a calibration of the machine's noise. Metrics whose default threshold is wide
+ * enough are omitted.
  */
 export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
   const widest = new Map<string, number>();
@@ -198,7 +198,9 @@ export function describeComparisonSetup(result: CompareResult): string {
   return `${sides}, ${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}${again}.`;
 }
 
-/** The names that the user gave the base and head runs. If their commits differ, each has its branch and commit, too. */
+/**
+ * The names that the user gave the base and head runs. If their commits differ, each has its branch and commit, too.
+ */
 export function baseAndHeadLabels({ base, head }: Pick<CompareResult, "base" | "head">): [string, string] {
   const differ = commitOf(base) !== commitOf(head);
   const nameOf = (side: ComparedRunSummary) => {
@@ -229,8 +231,8 @@ const commitOf = ({ environment: { code } }: ComparedRunSummary) => code?.commit
 const LONGEST_MS = 6 * 3_600_000;
 
 /**
- * Estimates how many pairs of base and head rounds would give a clear result. The interval shrinks with the square root of their
- * number.
+ * Estimates how many pairs of base and head rounds would give a clear result. The interval shrinks with the square root
+ * of their number.
  */
 export function suggestMoreComparisonRounds({
   metrics,

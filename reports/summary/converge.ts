@@ -21,7 +21,10 @@ import {
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
 
-/** The verdict for one CRDT. A deliberately broken one is `killed` if the checks detected its defect, as in mutation testing. */
+/**
+ * The verdict for one CRDT. A deliberately broken one is `killed` if the checks detected its defect, as in mutation
+ * testing.
+ */
 export function crdtVerdict({ failures, failed, mutant }: ConvergeCrdt): CrdtVerdict {
   if (mutant !== undefined) return mutant.killed ? "killed" : "survived";
   return failures.length > 0 || Object.keys(failed).length > 0 ? "broke" : "held";
@@ -87,7 +90,9 @@ function describeModuleControl({ name, withSeparateModules }: ConvergeCrdt): str
   ];
 }
 
-/** A headline suffix about tolerated data loss, because replicas can converge and pass even though an update was lost. */
+/**
+ * A headline suffix about tolerated data loss, because replicas can converge and pass even though an update was lost.
+ */
 function describeLosses(crdts: readonly ConvergeCrdt[]): string {
   const limits = crdts.flatMap((crdt) => crdt.limits ?? []);
   const update = limits.find(({ kind }) => kind !== "restore");
@@ -102,8 +107,8 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? escapeAndTruncate(oracle, 60);
 
 /**
- * The lowest rank comes first: a failure that needs neither a fault nor concurrency, which may cause the others; one that needs no
- * fault; all others; and a temporary revert, which loses no data.
+ * The lowest rank comes first: a failure that needs neither a fault nor concurrency, which may cause the others; one
+ * that needs no fault; all others; and a temporary revert, which loses no data.
  */
 function rankSeverity(failure: ConvergeFailure): number {
   if (failure.about === TEMPORARY_REVERT) return 3;
@@ -161,12 +166,15 @@ export function describeFailingStep(
   return `When ${escapeAndTruncate(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${escapeAndTruncate(expected, 200)}.${shown}`;
 }
 
-/** The checks that inspect the final converged value. Their failures are reported as "all replicas agree on a wrong view". */
+/**
+ * The checks that inspect the final converged value. Their failures are reported as "all replicas agree on a wrong
+ * view".
+ */
 const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "LATER-WRITE-LOST", "CONCURRENT-LOSS", "REST-CHECK"];
 
 /**
- * Describes when and on which replica a failure was detected, if no single step caused it. Merge laws and versions are checked
- * before the final sync.
+ * Describes when and on which replica a failure was detected, if no single step caused it. Merge laws and versions are
+ * checked before the final sync.
  */
 export function describeFinalStateFailure(
   {
@@ -216,8 +224,8 @@ export interface DisplayedScheduleStep {
 const FEWEST_FOLDED = 4;
 
 /**
- * A counterexample's steps for display. Some defects need hundreds of similar operations, so each such sequence collapses into its
- * last step, which has the resulting value.
+ * A counterexample's steps for display. Some defects need hundreds of similar operations, so each such sequence
+ * collapses into its last step, which has the resulting value.
  */
 export function collapseRepeatedSteps({
   steps,
@@ -241,7 +249,10 @@ export function collapseRepeatedSteps({
   return shown;
 }
 
-/** An operation's description without its strings and numbers, for collapsing similar steps in a report. Undefined for other steps. */
+/**
+ * An operation's description without its strings and numbers, for collapsing similar steps in a report. Undefined for
+ * other steps.
+ */
 const patternOf = ({ kind, region, text }: ConvergeStep): string | undefined =>
   kind === "operation" ? `${region} ${text.replace(/"[^"]*"|-?\d+/g, "")}` : undefined;
 
@@ -377,8 +388,8 @@ export function describeCoverageGaps(result: ConvergeResult): string[] {
 }
 
 /**
- * Reports the latency cost of data types that avoid conflicts by waiting for other regions. In-memory schedules do not show that
- * wait.
+ * Reports the latency cost of data types that avoid conflicts by waiting for other regions. In-memory schedules do not
+ * show that wait.
  */
 export function describeWriteWaits(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, writesWaitFor }) =>

@@ -17,8 +17,8 @@ export function describeCoverage(result: SimulationResult): string[] {
 }
 
 /**
- * A caveat for a passing search that did not try every fault at every kind of command, or never combined faults. The terminal shows
- * it too.
+ * A caveat for a passing search that did not try every fault at every kind of command, or never combined faults. The
+ * terminal shows it too.
  */
 export function describeShallowSearch({
   schedulesByFaults = [],
@@ -46,7 +46,8 @@ export function describeFaultsPerSchedule({ schedulesByFaults = [] }: Simulation
     `${formatNumber(three)} had three`,
   ];
   if (more > 0) counts.push(`${formatNumber(more)} had more`);
-  // Every search has one fault-free schedule, so report the count only if there were more, with other start times or seeds.
+  // Every search has one fault-free schedule, so report the count only if there were more, with other start times or
+  // seeds.
   if (none > 1) counts.push(`${formatNumber(none)} had none`);
   return `${joinWithAnd(counts)}.`;
 }

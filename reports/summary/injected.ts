@@ -42,8 +42,8 @@ const displayRankOf = ({ name }: FaultRecord): number =>
 const byDisplayRank = (a: FaultRecord, b: FaultRecord): number => displayRankOf(a) - displayRankOf(b);
 
 /**
- * Lists the faults that Holdfast injected. It excludes failovers that Redis Sentinel started by itself, although they are recorded
- * as faults.
+ * Lists the faults that Holdfast injected. It excludes failovers that Redis Sentinel started by itself, although they
+ * are recorded as faults.
  */
 const listInjected = ({ faults }: LockResult): FaultRecord[] =>
   faults.filter(({ name, injectedAtMs }) => injectedAtMs !== null && name !== "failover");

@@ -143,7 +143,8 @@ const response = percentiles("response", "Response", ({ response }) => response)
 export const fixedRateJobMetrics = {
   responseP50: response.p50,
   responseP99: response.p99,
-  // Measure backlog growth directly. A count of completed jobs would miss those still running at the end of a short round.
+  // Measure backlog growth directly. A count of completed jobs would miss those still running at the end of a short
+  // round.
   backlog: {
     metric: "backlog",
     name: ["Backlog", "growth"],
@@ -179,7 +180,10 @@ export const faultMetrics = {
   grantMax: { ...grant.max, needsLock: true },
 } as const satisfies Record<string, LoadMetric>;
 
-/** Selects the metrics for this kind of load (hot keys, `--rate max` or a fixed rate), omitting those that were never measured. */
+/**
+ * Selects the metrics for this kind of load (hot keys, `--rate max` or a fixed rate), omitting those that were never
+ * measured.
+ */
 export function chooseLoadMetrics(arms: readonly ArmFigures[], hasFaults = false): LoadMetric[] {
   const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
   const all = arms.some(({ hotKeys }) => hotKeys)

@@ -6,7 +6,9 @@ import { escapeAndTruncate, formatDuration, formatMs, formatNumber, formatPercen
 import { findSaturatedResource } from "./bottleneck.ts";
 import { describeInjectedFaults } from "./injected.ts";
 
-/** Describes the conditions of one measurement phase, such as the latency benchmark, as the heading above its metrics. */
+/**
+ * Describes the conditions of one measurement phase, such as the latency benchmark, as the heading above its metrics.
+ */
 export function describeMeasurementPhase(phase: MeasurementPhase, result: LockResult): string {
   const { latency = [], faults, plan } = result;
   switch (phase) {
@@ -36,7 +38,9 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
   }
 }
 
-/** If stalls affected more than this fraction of the latency benchmark, the machine is considered busy with other work. */
+/**
+ * If stalls affected more than this fraction of the latency benchmark, the machine is considered busy with other work.
+ */
 const MAX_DISTURBED_SHARE = 0.4;
 
 export const wasMachineTooNoisy = ({ latency }: { latency: LatencyBenchmark | undefined }): boolean =>

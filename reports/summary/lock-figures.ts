@@ -52,8 +52,8 @@ export const describeDuplicates = (jobs: DuplicateJobCounts): string =>
   `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatPercent(shareOfDuplicates(jobs))})` : ""}`;
 
 /**
- * Whether acquires overlapped the burst of jobs after a Redis pause, but never the pause itself. A queue that pauses with Redis
- * delivers no jobs, so only an in-flight acquire can be caught, and it would wait for the whole pause.
+ * Whether acquires overlapped the burst of jobs after a Redis pause, but never the pause itself. A queue that pauses
+ * with Redis delivers no jobs, so only an in-flight acquire can be caught, and it would wait for the whole pause.
  */
 function hasOnlyBursts(result: LockResult): boolean {
   const slowestMs = locksWithoutBaselines(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);

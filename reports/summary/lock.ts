@@ -207,8 +207,8 @@ function changed(jobs: number): string {
 }
 
 /**
- * Describes each lock's upper confidence bound on the duplicate rate. Each period with a fault counts as an independent sample, but
- * jobs do not.
+ * Describes each lock's upper confidence bound on the duplicate rate. Each period with a fault counts as an independent
+ * sample, but jobs do not.
  */
 export function describeDuplicateRateBounds(result: LockResult): string[] {
   const locks = new Set(locksWithoutBaselines(result).map(({ name }) => name));
@@ -261,7 +261,10 @@ export function describeLockAdvice(result: LockResult): { topic: string; text: s
   ];
 }
 
-/** Advises whether the jobs need a lock, because of redelivery or because different jobs race. The rule of thumb covers only races. */
+/**
+ * Advises whether the jobs need a lock, because of redelivery or because different jobs race. The rule of thumb covers
+ * only races.
+ */
 function describeWorth(result: LockResult): string {
   const { product, productPerKey, threshold } = result.advice.lockWorthIt;
   const duplicated = mainBaseline(result)?.jobs.duplicated ?? 0;
@@ -347,7 +350,10 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
   });
 }
 
-/** Finds the no-lock baseline that differs from a lock's run only by skipping acquire and release. Undefined with `--rate max`. */
+/**
+ * Finds the no-lock baseline that differs from a lock's run only by skipping acquire and release. Undefined with
+ * `--rate max`.
+ */
 export function mainBaseline(result: LockResult): ArmResult | undefined {
   const controls = result.arms.filter((arm) => arm.role === "control");
   return controls.find((arm) => !isBaselineWithoutDoneCheck(arm)) ?? controls[0];

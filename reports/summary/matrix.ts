@@ -26,8 +26,8 @@ export function matrixStatusLabel(result: MatrixResult): string | undefined {
 }
 
 /**
- * Summarizes a `harness matrix` run, the most important sentence first. It also names the locks that have no verdict in any
- * scenario.
+ * Summarizes a `harness matrix` run, the most important sentence first. It also names the locks that have no verdict in
+ * any scenario.
  */
 export function summarizeMatrixResult(result: MatrixResult): string[] {
   const { locks } = result;
@@ -61,15 +61,18 @@ const COMMON_LIMITS = [
   "hang",
 ];
 
-/** A cause's priority. 0: a defect with a known reason. 1: a defect with an unknown reason. 2: a failure that correct locks have too. */
+/**
+ * A cause's priority. 0: a defect with a known reason. 1: a defect with an unknown reason. 2: a failure that correct
+ * locks have too.
+ */
 function rankOf({ root }: FailureCause): number {
   if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(findingTag(root))) return 2;
   return findingTag(root) === "exclusion: broken promise" ? 1 : 0;
 }
 
 /**
- * Picks the failure cause that a matrix report highlights: the most frequent one, preferring diagnosed defects. Deliberately broken
- * locks are excluded.
+ * Picks the failure cause that a matrix report highlights: the most frequent one, preferring diagnosed defects.
+ * Deliberately broken locks are excluded.
  */
 export function mainMatrixFailureCause(result: MatrixResult): FailureCause | undefined {
   const onPurpose = deliberatelyBrokenLocks(result);
@@ -81,7 +84,10 @@ export function mainMatrixFailureCause(result: MatrixResult): FailureCause | und
   return causes.toSorted((a, b) => rankOf(a) - rankOf(b) || times(b) - times(a))[0];
 }
 
-/** The names of the matrix's deliberately broken locks. They are expected to fail, so their results are counted separately. */
+/**
+ * The names of the matrix's deliberately broken locks. They are expected to fail, so their results are counted
+ * separately.
+ */
 export const deliberatelyBrokenLocks = ({ locks }: Pick<MatrixResult, "locks">): ReadonlySet<string> =>
   new Set(locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
 
@@ -93,7 +99,10 @@ function cellCounts(result: MatrixResult): Record<MatrixCellVerdict, number> {
   return counts;
 }
 
-/** How many of the locks that are broken on purpose were judged, and how many broke or got the warning that a self-test expects. */
+/**
+ * How many of the locks that are broken on purpose were judged, and how many broke or got the warning that a self-test
+ * expects.
+ */
 function countDetected(result: MatrixResult): { found: number; judged: number } {
   const breaks = (is: (cell: MatrixCell) => boolean) =>
     [...deliberatelyBrokenLocks(result)].filter((lock) => result.cells.some((cell) => cell.lock === lock && is(cell)))
@@ -170,8 +179,8 @@ function names(locks: readonly { name: string }[]): string {
 }
 
 /**
- * How one lock/scenario result affects the matrix's status. It `fails` the run if it is a defect or `--fail-on` selects it, or if a self-test expected
- * another verdict. `open` leaves the run without a verdict.
+ * How one lock/scenario result affects the matrix's status. It `fails` the run if it is a defect or `--fail-on` selects
+ * it, or if a self-test expected another verdict. `open` leaves the run without a verdict.
  */
 export type MatrixCellStatusImpact = "fails" | "open" | "counts not";
 

@@ -58,7 +58,10 @@ export const PROPERTY_STATE_SYMBOLS: Readonly<Record<PropertyRow["state"], { sig
 /** Displays the stored state "held" as "passed", because a reader would confuse it with holding a lock. */
 export const propertyStateLabel = (state: string): string => (state === "held" ? "passed" : state);
 
-/** Displays the property name "calm run" as "sequential baseline". The stored name cannot change, because users' scripts read it. */
+/**
+ * Displays the property name "calm run" as "sequential baseline". The stored name cannot change, because users' scripts
+ * read it.
+ */
 export const propertyDisplayName = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
 
 /** An extra "not tested" row, so that an interrupted run's table does not look like a pass. */
@@ -76,7 +79,10 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
   return groups.map((group) => ({ ...group, rows: [...group.rows, REST_OF_RUN] }));
 }
 
-/** The properties that a table of situations shows row by row. A tick for "exactly once" would contradict a repeat that is not guaranteed. */
+/**
+ * The properties that a table of situations shows row by row. A tick for "exactly once" would contradict a repeat that
+ * is not guaranteed.
+ */
 const OF_SITUATIONS = / once$|^(idempotent|each fault)$/;
 
 const joinLines = (text: string): string => text.replace(/\s*\n\s*/g, " ");
@@ -154,7 +160,10 @@ function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): Know
 }
 
 const MAX_UNITS = 3;
-/** The highest test count per unit among the passed properties. Counts are not summed, because the same events test every property. */
+/**
+ * The highest test count per unit among the passed properties. Counts are not summed, because the same events test
+ * every property.
+ */
 function unitsOf(properties: readonly Property[]): Map<string, number> {
   const most = new Map<string, number>();
   for (const property of properties) {
@@ -191,7 +200,10 @@ export const listPropertyNamesInState = (state: Property["state"], properties: r
     ),
   ]);
 
-/** The assumptions on which a violation may rest. Those that name only other properties, or that help replicas to converge, do not. */
+/**
+ * The assumptions on which a violation may rest. Those that name only other properties, or that help replicas to
+ * converge, do not.
+ */
 export function listAssumptionsOfFailure(result: Result): Result["assumptions"] {
   // The worker test assumes only retries and idempotency keys, which favour the worker.
   if (result.kind === "app" && isOnlyStepped(result)) return [];

@@ -5,7 +5,9 @@ export type LockCall = "acquire" | "release";
 
 type Timed = Pick<ArmFigures, "acquireOutsideFaults" | "release" | "reference">;
 
-/** Returns the latency of a lock's acquires or releases, and that of the plain Redis round trips timed alongside them. */
+/**
+ * Returns the latency of a lock's acquires or releases, and that of the plain Redis round trips timed alongside them.
+ */
 export function lockAndPingLatencies(
   { acquireOutsideFaults, release, reference }: Timed,
   call: LockCall,

@@ -53,7 +53,10 @@ export const listSweepSeries = ({ points }: ParameterSweep): SweepPoint[][] =>
     (a, b) => Number(a[0]!.role === "lock") - Number(b[0]!.role === "lock"),
   );
 
-/** The one-line verdict of a `harness lock --sweep` report. @param nameArm returns the display name of a lock or baseline */
+/**
+ * The one-line verdict of a `harness lock --sweep` report. @param nameArm returns the display name of a lock or
+ * baseline
+ */
 export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint) => string): string {
   const arms = listSweepSeries(sweep).map(([first]) => first!);
   const locks = arms.filter(({ role }) => role === "lock");
@@ -126,7 +129,10 @@ function recommendTtls(
   return sentences.join(" ");
 }
 
-/** A lock's highest sustained rate counts as equal to the baseline's within this factor, which is the sweep's resolution. */
+/**
+ * A lock's highest sustained rate counts as equal to the baseline's within this factor, which is the sweep's
+ * resolution.
+ */
 const SAME_KNEE = 1.1;
 
 /** The bottleneck at the first unsustained rate, unless it was the lock itself. */

@@ -9,7 +9,10 @@ export interface Throughput {
   withoutLock: number;
   /** The relative throughput change that the lock causes: withLock / withoutLock - 1. */
   change: number;
-  /** The 95% confidence interval of the throughput change. Undefined if there is only one sample with the lock and one without. */
+  /**
+   * The 95% confidence interval of the throughput change. Undefined if there is only one sample with the lock and one
+   * without.
+   */
   interval: readonly [low: number, high: number] | undefined;
 }
 

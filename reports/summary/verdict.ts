@@ -105,7 +105,10 @@ const NEXT_AFTER_BASELINE =
 /** Added to a matrix's verdict, because readers might otherwise take exit code 0 to mean that all locks passed. */
 const exitCodeSentence = "Only a defect in your own lock fails the command. Use `--fail-on` to change that.";
 
-/** Whether a convergence run's status reason adds to its headline. False if replicas failed, or if a `--zoo` run has a verdict. */
+/**
+ * Whether a convergence run's status reason adds to its headline. False if replicas failed, or if a `--zoo` run has a
+ * verdict.
+ */
 function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {
   if (status === "failed") return crdts.every(({ failures, mutant }) => failures.length === 0 && mutant === undefined);
   return status !== "passed" || crdts.every(({ mutant }) => mutant === undefined);

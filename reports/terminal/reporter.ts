@@ -46,7 +46,9 @@ interface Screen {
   folder: string | undefined;
 }
 
-/** Prints a run that has defects. Its coverage, its passed checks and what it does not guarantee are only in the report. */
+/**
+ * Prints a run that has defects. Its coverage, its passed checks and what it does not guarantee are only in the report.
+ */
 function renderFailure(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
   const { defects = [], setting, figures, overview, sections } = document;
   const { word, headline, reason = headline } = verdictWordingOf(result);
@@ -104,8 +106,8 @@ function renderSummary(
 }
 
 /**
- * Renders the full report for the terminal. The verdict and its evidence come last, so that they are still on the screen when the
- * run ends.
+ * Renders the full report for the terminal. The verdict and its evidence come last, so that they are still on the
+ * screen when the run ends.
  */
 function renderDocument(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
   const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;

@@ -83,8 +83,8 @@ const gap = 3;
 const narrowestText = 16;
 
 /**
- * Renders a table for the terminal. If it is too wide, text columns wrap, and columns that still do not fit continue below with the
- * first column repeated.
+ * Renders a table for the terminal. If it is too wide, text columns wrap, and columns that still do not fit continue
+ * below with the first column repeated.
  */
 export function renderTable({ head, align, rows, narrow }: ReportTable, paint: TerminalStyles, width: number): string {
   // Build an extra header line for the small text that some column headings have above them.

@@ -31,7 +31,10 @@ interface Times {
   cpuMs: number;
 }
 
-/** Times reading, validating and checking a history of a million events, and building its result and report. Each run is a new process. */
+/**
+ * Times reading, validating and checking a history of a million events, and building its result and report. Each run is
+ * a new process.
+ */
 export const checks: Benchmark = {
   name: "checks",
   method: `A history of ${EVENTS.toLocaleString("en")} events and 70,000 jobs. CPU time, medians of ${RUNS} runs`,

@@ -15,7 +15,10 @@ import { harness } from "./simulation.ts";
 import { sized } from "./size.ts";
 
 const WORKERS = 4;
-/** Concurrent lock cycles per worker, which is the harness's default. redis-benchmark gets the same number of connections. */
+/**
+ * Concurrent lock cycles per worker, which is the harness's default. redis-benchmark gets the same number of
+ * connections.
+ */
 const IN_FLIGHT = 16;
 const SATURATION_SECONDS = sized(5, 1);
 const LOAD_SECONDS = sized(6, 1);
@@ -137,7 +140,10 @@ function barePythonP50Ms(python: string): Promise<number> {
   });
 }
 
-/** Compares acquire-release cycles per second with redis-benchmark, using the same two commands and number of connections. */
+/**
+ * Compares acquire-release cycles per second with redis-benchmark, using the same two commands and number of
+ * connections.
+ */
 export const saturation: Benchmark = {
   name: "saturation",
   method:
@@ -280,7 +286,8 @@ interface BareLoad {
 function bareP50Ns({ perSecond, seconds, holdMs, asksFirst = false }: BareLoad): Promise<number> {
   return withRedis(({ port }) =>
     withRedis(async ({ port: effectsPort }) => {
-      // Linux shares CPU time between sessions first. Each process of a harness run has its own session, so the bare loop's do too.
+      // Linux shares CPU time between sessions first. Each process of a harness run has its own session, so the bare
+      // loop's do too.
       const start = (...args: (string | number)[]) =>
         execa(process.execPath, ["test/bench/programs/bare-loop.mjs", ...args.map(String)], { detached: true });
       const producer = start("producer", port, perSecond, seconds, WORKERS);
@@ -297,7 +304,8 @@ function bareP50Ns({ perSecond, seconds, holdMs, asksFirst = false }: BareLoad):
 function bareCyclesPerSecond(program: string): Promise<number> {
   return withRedis(async ({ port }) => {
     const args = [`test/bench/programs/${program}`, String(port), String(IN_FLIGHT), String(SATURATION_SECONDS)];
-    // Each process gets a session of its own, as Holdfast's workers do, because Linux shares CPU time between sessions first.
+    // Each process gets a session of its own, as Holdfast's workers do, because Linux shares CPU time between sessions
+    // first.
     const start = () => execa(process.execPath, args, { detached: true });
     const outputs = await Promise.all(Array.from({ length: WORKERS }, start));
     return outputs.reduce((sum, { stdout }) => sum + Number(stdout), 0);

@@ -6,12 +6,18 @@ import { sized } from "./size.ts";
 const ROUNDS = sized(7, 1);
 const CALLS = sized(1_000, 20);
 
-/** A rate limiter's script. The lock release script would be a poor benchmark, because the model runs it without the Lua interpreter. */
+/**
+ * A rate limiter's script. The lock release script would be a poor benchmark, because the model runs it without the Lua
+ * interpreter.
+ */
 const SCRIPT = `local count = redis.call("INCRBY", KEYS[1], ARGV[1])
 if count == tonumber(ARGV[1]) then redis.call("PEXPIRE", KEYS[1], ARGV[2]) end
 return {count, redis.call("PTTL", KEYS[1])}`;
 
-/** Compares the script throughput of the simulated Redis, served over TCP, with that of ioredis-mock, a widely used stub. */
+/**
+ * Compares the script throughput of the simulated Redis, served over TCP, with that of ioredis-mock, a widely used
+ * stub.
+ */
 export const modelScripts: Benchmark = {
   name: "simulated Redis",
   method: `A rate limiter's script, ${ROUNDS} warm rounds of ${CALLS} calls. CPU time, including the client: ioredis on a loopback port, and ioredis-mock in memory`,

@@ -26,8 +26,8 @@ npx harness bench clock measure
 const tableHead = "| benchmark | figure | peer | cost |\n| --- | --- | --- | --- |";
 
 /**
- * Returns the page with one benchmark's figures updated. Other entries are kept only if they were measured on the same machine. `names`
- * gives the order of the entries.
+ * Returns the page with one benchmark's figures updated. Other entries are kept only if they were measured on the same
+ * machine. `names` gives the order of the entries.
  */
 export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
   const machine = `Machine: ${result.machine}.`;

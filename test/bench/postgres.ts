@@ -72,7 +72,10 @@ async function startServer({ supervisor, ends }: Bench, schema: string) {
   return { folder, readCpuMs: () => readFamilyCpuMs(pid) };
 }
 
-/** Returns the CPU time of a process and its children. The time of children that have exited has a resolution of only 10 ms. */
+/**
+ * Returns the CPU time of a process and its children. The time of children that have exited has a resolution of only 10
+ * ms.
+ */
 function readFamilyCpuMs(pid: number): number {
   const read = (of: number | string, file: string) => {
     try {
@@ -108,7 +111,8 @@ async function prepareSearch(bench: Bench, name: string): Promise<Step> {
     strategy.learn(schedule, commands);
     const beforeMs = serverMs;
     serverMs = server?.readCpuMs() ?? 0;
-    // `serverCpuMs` covers only backends, so it is replaced by the whole server's time, which includes the postmaster and checkpointer.
+    // `serverCpuMs` covers only backends, so it is replaced by the whole server's time, which includes the postmaster
+    // and checkpointer.
     return cpuMs - serverCpuMs + serverMs - beforeMs;
   };
 }

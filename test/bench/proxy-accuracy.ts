@@ -11,7 +11,10 @@ const WARM_UP_MS = sized(2_000, 50);
 const MEASURED_MS = sized(4_000, 300);
 const CONNECTIONS = 8;
 
-/** Measures the accuracy of the proxy's delays, both from its own records and from a client's round trips with and without a delay. */
+/**
+ * Measures the accuracy of the proxy's delays, both from its own records and from a client's round trips with and
+ * without a delay.
+ */
 export const proxyAccuracy: Benchmark = {
   name: "proxy delays",
   method: `PING at random times over ${CONNECTIONS} connections, medians of ${RUNS} warm runs of ${MEASURED_MS / 1000} s. The error is the added round trip as the client sees it, minus the wanted delay`,
@@ -100,7 +103,9 @@ async function load(port: number, perSecond: number): Promise<RoundTrips> {
 
 const napCell = new Int32Array(new SharedArrayBuffer(4));
 
-/** Yields to the event loop once. It waits in the same way as the proxy, so that replies are noticed within about 30 µs. */
+/**
+ * Yields to the event loop once. It waits in the same way as the proxy, so that replies are noticed within about 30 µs.
+ */
 async function turn(leftMs: number): Promise<void> {
   if (leftMs > 3) await new Promise((resolve) => setTimeout(resolve, 1));
   else {

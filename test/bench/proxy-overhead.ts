@@ -11,7 +11,10 @@ import { sized } from "./size.ts";
 const PAIRS = sized(7, 1);
 const COMMANDS = sized(8_000, 200);
 
-/** Measures the proxy's overhead without faults, compared with a minimal Node proxy, and with Toxiproxy if it is installed. */
+/**
+ * Measures the proxy's overhead without faults, compared with a minimal Node proxy, and with Toxiproxy if it is
+ * installed.
+ */
 export const proxyOverhead: Benchmark = {
   name: "proxy",
   method: `${PAIRS} rounds of ${COMMANDS} SET NX PX in a row, and of \`redis-benchmark -c 50\`. Toxiproxy is measured if \`toxiproxy-server\` is on PATH or in TOXIPROXY_SERVER`,

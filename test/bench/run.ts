@@ -1,7 +1,7 @@
-// npm run bench [-- NAME...] [--write | --short]: runs all benchmarks, or those whose names start with one of the given words. Prints each
-// figure with its peer (a baseline) and its goal. Only the ratios matter, because absolute figures depend on the machine.
-// --write updates docs/benchmarks.md after each benchmark, so that no figure is lost if a later benchmark fails.
-// --short is a smoke test, which checks only that each benchmark produces its figures.
+// npm run bench [-- NAME...] [--write | --short]: runs all benchmarks, or those whose names start with one of the given
+// words. Prints each figure with its peer (a baseline) and its goal. Only the ratios matter, because absolute figures
+// depend on the machine. --write updates docs/benchmarks.md after each benchmark, so that no figure is lost if a later
+// benchmark fails. --short is a smoke test, which checks only that each benchmark produces its figures.
 // Some benchmarks also compare with an earlier build, if HOLDFAST_BENCH_BASE is the path of its built clone.
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";

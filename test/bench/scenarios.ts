@@ -79,7 +79,10 @@ export const compare = (
   goal: { atMost },
 });
 
-/** A test program that times the same requests twice: directly to an unrecorded process, and through the recording proxy. */
+/**
+ * A test program that times the same requests twice: directly to an unrecorded process, and through the recording
+ * proxy.
+ */
 const TIMED_TESTS = `import { writeFileSync } from "node:fs";
 async function time(url) {
   const startMs = performance.now();

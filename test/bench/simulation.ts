@@ -25,7 +25,10 @@ export const simulation: Benchmark = {
   run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 
-/** Returns the CPU time per unit of a workload in `programs/virtual-time.ts`, run with the Node flags of a simulation process. */
+/**
+ * Returns the CPU time per unit of a workload in `programs/virtual-time.ts`, run with the Node flags of a simulation
+ * process.
+ */
 async function bareMs(workload: string, ...counts: number[]): Promise<number> {
   return Number((await execa(process.execPath, await bareArguments(workload, counts))).stdout);
 }
@@ -35,7 +38,10 @@ async function bareArguments(workload: string, counts: number[]): Promise<string
   return [...SHORT_RUN_V8_FLAGS, program, workload, ...counts.map(String)];
 }
 
-/** Runs the peer workload in a loop for as long as `measure` runs, because a shared machine's speed can vary twofold within a minute. */
+/**
+ * Runs the peer workload in a loop for as long as `measure` runs, because a shared machine's speed can vary twofold
+ * within a minute.
+ */
 async function besidePeer<Value>(
   measure: () => Promise<Value>,
   workload: string,
@@ -51,7 +57,10 @@ async function besidePeer<Value>(
   return [value, sum(stdout, Number) / stdout.length];
 }
 
-/** @param schedules the number that `measure` times. V8 keeps optimising after the warm-up, so the peer must time the same number */
+/**
+ * @param schedules the number that `measure` times. V8 keeps optimising after the warm-up, so the peer must time the
+ * same number
+ */
 export async function againstBareSchedule(
   name: string,
   measure: () => Promise<number>,
@@ -103,7 +112,9 @@ export async function longRun(): Promise<Figure[]> {
   ];
 }
 
-/** Simulates one BullMQ worker with default options, a job that is delayed by a day, and a job that repeats every hour. */
+/**
+ * Simulates one BullMQ worker with default options, a job that is delayed by a day, and a job that repeats every hour.
+ */
 async function idleBullmq(): Promise<Figure> {
   const value = (BULLMQ_HOURS * (await bareMs("bullmq", BULLMQ_HOURS))) / 1e3;
   const measured = `${value.toFixed(1)} s`;
@@ -111,8 +122,8 @@ async function idleBullmq(): Promise<Figure> {
 }
 
 /**
- * Runs a command that must not fail, because a failure ends the run early. UNKNOWN is accepted: it is the verdict of a run that has no
- * baseline and finds nothing.
+ * Runs a command that must not fail, because a failure ends the run early. UNKNOWN is accepted: it is the verdict of a
+ * run that has no baseline and finds nothing.
  */
 async function passing(...args: string[]) {
   const run = await harness(".", args);
@@ -120,7 +131,10 @@ async function passing(...args: string[]) {
   return run;
 }
 
-/** Runs a harness command with seed 1. CPU time and memory include its child processes. A run that exceeds `limitS` has no result. */
+/**
+ * Runs a harness command with seed 1. CPU time and memory include its child processes. A run that exceeds `limitS` has
+ * no result.
+ */
 export async function harness(cwd: string, [command, ...args]: string[], limitS = 0, clone = ".") {
   const out = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
   const options = ["--seed", "1", "--json", "--out", out];
@@ -148,7 +162,8 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
   clearInterval(sampling);
   await rm(out, { recursive: true, force: true });
   if (stdout === "" && !timedOut) throw new Error(stderr);
-  // The kernel's total omits a child that the command killed without waiting for it, so the sampled times serve as a lower bound.
+  // The kernel's total omits a child that the command killed without waiting for it, so the sampled times serve as a
+  // lower bound.
   const cpuMs = Math.max(
     childrenMs() - beforeMs,
     sum([...seenMs.values()], (ms) => ms),
@@ -166,7 +181,10 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
 
 const readResidentMb = (stat: number[]): number => (stat[24]! * 4_096) / 1e6;
 
-/** Reads the PSS, which divides shared pages among their processes. A sum of RSS would count Node's executable once per process. */
+/**
+ * Reads the PSS, which divides shared pages among their processes. A sum of RSS would count Node's executable once per
+ * process.
+ */
 function readPssMb(stat: number[]): number {
   const text = tryOr(() => readFileSync(`/proc/${stat[1]}/smaps_rollup`, "utf8"), "");
   return (Number(/^Pss: +(\d+)/m.exec(text)?.[1] ?? 0) * 1_024) / 1e6;
@@ -180,7 +198,10 @@ function isHoldfast(stat: number[]): boolean {
   }
 }
 
-/** Returns the fields of /proc/PID/stat, indexed by their numbers in proc(5), or an empty array if the process has exited. */
+/**
+ * Returns the fields of /proc/PID/stat, indexed by their numbers in proc(5), or an empty array if the process has
+ * exited.
+ */
 function statOf(pid: string): number[] {
   try {
     const fields = readFileSync(`/proc/${pid}/stat`, "utf8").replace(/ \(.*\)/s, " name");

@@ -53,7 +53,8 @@ export function syntheticPlan({ rounds = 5 }: { rounds?: number } = {}): LockPla
 }
 
 /**
- * Generates about `events` events of a run, in chronological batches. In the control arm, one job in fifty is executed twice.
+ * Generates about `events` events of a run, in chronological batches. In the control arm, one job in fifty is executed
+ * twice.
  */
 export function* syntheticHistory(events: number, plan: LockPlan): Generator<HistoryEvent[]> {
   const segments = plan.rounds.length * ARMS.length;

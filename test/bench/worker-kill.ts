@@ -31,7 +31,8 @@ async function measureStuckCronLock(): Promise<Figure> {
   ];
   const own = await harness(cwd, args);
   match(own.result.statusReason, /TTL/);
-  // The baseline build mostly waits, so it is stopped once the goal is certain to be met. The ratio is then an upper bound.
+  // The baseline build mostly waits, so it is stopped once the goal is certain to be met. The ratio is then an upper
+  // bound.
   const base = await harness(cwd, args, Math.ceil(own.seconds / atMost), BASE);
   const peer = base.result ? "base" : "base, stopped without a verdict";
   return {

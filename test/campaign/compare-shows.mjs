@@ -1,5 +1,6 @@
 // Checks the verdicts of `harness compare` on runs whose correct verdict is known, with real locks and a real Redis:
-//   node test/campaign/compare-shows.mjs [NAME...]     runs all cases, or those that start with NAME; exits with 1 on a wrong verdict
+//   node test/campaign/compare-shows.mjs [NAME...]
+// It runs all cases, or those that start with NAME, and exits with 1 on a wrong verdict.
 // Each case prints its command, exit code and conclusion. The full set takes several minutes.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync } from "node:fs";

@@ -1,7 +1,9 @@
-// An A/A test on a real machine: repeatedly compares a configuration with itself, in interleaved runs. Counts the false alarms, in which a
-// metric changed significantly and exceeded its threshold, both before and after the confirming second batch.
+// An A/A test on a real machine: repeatedly compares a configuration with itself, in interleaved runs. Counts the false
+// alarms, in which a metric changed significantly and exceeded its threshold, both before and after the confirming
+// second batch.
 //   node test/campaign/false-alarms.mjs [--times 10] [--pairs 11] [--round 600ms] [--log aa.ndjson]
-// --log appends a line per comparison, so that the campaign can be split over several invocations. The totals cover the whole log.
+// --log appends a line per comparison, so that the campaign can be split over several invocations. The totals cover the
+// whole log.
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,7 +1,7 @@
-// npm run campaign [-- NAME... --minutes N --threads N --seed N]: runs a long campaign on every CRDT that is expected to be correct: the
-// project's own, the policies, yjs, automerge and loro. Prints a table row as each campaign ends, and then the findings. Exits with 1 if
-// one of the project's own CRDTs failed an oracle or ran fewer than 1,000,000 events. It is too slow for CI: at ten minutes per CRDT, it
-// takes three hours.
+// npm run campaign [-- NAME... --minutes N --threads N --seed N]: runs a long campaign on every CRDT that is expected
+// to be correct: the project's own, the policies, yjs, automerge and loro. Prints a table row as each campaign ends,
+// and then the findings. Exits with 1 if one of the project's own CRDTs failed an oracle or ran fewer than 1,000,000
+// events. It is too slow for CI: at ten minutes per CRDT, it takes three hours.
 import { parseArgs } from "node:util";
 import { execa } from "execa";
 import { resolveDistFile } from "../../harness/core/folders.ts";

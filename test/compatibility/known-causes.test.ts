@@ -10,7 +10,8 @@ describe.each(await unpackThoseWith(KNOWN_CAUSES))("known-findings files written
     rmSync(cwd, { recursive: true, force: true });
   });
 
-  // The releases gave these exit codes too. The replicas are UNKNOWN, because their accepted bug ends nearly every schedule.
+  // The releases gave these exit codes too. The replicas are UNKNOWN, because their accepted bug ends nearly every
+  // schedule.
   test.each([
     ["lock", 0],
     ["replicas", 2],

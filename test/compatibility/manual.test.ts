@@ -1,5 +1,5 @@
-// Runs the latest release's manual against this build. Most of its commands take a minute, so here they only plan their runs
-// (`--dry-run`). test/long/compatibility/released-manual.test.ts runs them to their verdicts.
+// Runs the latest release's manual against this build. Most of its commands take a minute, so here they only plan their
+// runs (`--dry-run`). test/long/compatibility/released-manual.test.ts runs them to their verdicts.
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parse } from "shell-quote";

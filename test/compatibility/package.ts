@@ -35,7 +35,9 @@ export const REDELIVERY = "redelivery";
 export const CRASH_STEPS = "app-crash-steps";
 export const LOCK_BENCHMARKS = "lock-benchmarks";
 
-/** The run folder in a release archive for the worker test. It also holds the run's arguments and its accepted findings. */
+/**
+ * The run folder in a release archive for the worker test. It also holds the run's arguments and its accepted findings.
+ */
 export const WORKER_TEST = "worker-test";
 
 /** The files in a release archive that hold the output of `harness accept`, and the arguments of the accepted run. */
@@ -68,14 +70,18 @@ export const releases = readdirSync(RELEASES).flatMap((name) =>
 );
 
 /**
- * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the oldest release and
- * for two that together have every kind of file. test/long/compatibility/released-programs.test.ts runs those of the other releases.
+ * The gate opens the files of every release. Running their programs takes minutes, so the gate does that only for the
+ * oldest release and for two that together have every kind of file. test/long/compatibility/released-programs.test.ts
+ * runs those of the other releases.
  */
 const GATE_RELEASES = ["acc76cc", "763a7a41", LATEST_RELEASE];
 export const isLongTier = process.env.HOLDFAST_TEST_TIER === "long";
 export const runsProgramsOf = (release: string): boolean => isLongTier !== GATE_RELEASES.includes(release);
 
-/** Creates a temporary project with a release's stored files and the current package installed. The caller must remove it. */
+/**
+ * Creates a temporary project with a release's stored files and the current package installed. The caller must remove
+ * it.
+ */
 export async function unpack(release: string): Promise<string> {
   const project = mkdtempSync(join(tmpdir(), `holdfast-${release}-`));
   await execa("tar", ["-xzf", join(RELEASES, `${release}.tar.gz`)], { cwd: project });
@@ -114,10 +120,16 @@ export function openCommand(root: string, cwd: string, env = {}) {
   };
 }
 
-/** The long tier has hundreds of short replays, where a sandbox for each would take most of the time. The gate uses the default. */
+/**
+ * The long tier has hundreds of short replays, where a sandbox for each would take most of the time. The gate uses the
+ * default.
+ */
 export const variables = isLongTier ? { HARNESS_SANDBOX: "false" } : {};
 
-/** Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test that passed. */
+/**
+ * Runs a project's test files with vitest. For each file, returns every test's failure message, or undefined for a test
+ * that passed.
+ */
 export async function failuresOfTests(cwd: string, files: readonly string[], env = {}) {
   const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
   const config = fileURLToPath(new URL("linked-package.config.mjs", import.meta.url));
@@ -139,7 +151,9 @@ export async function failuresOfTests(cwd: string, files: readonly string[], env
   );
 }
 
-/** Extracts the differing rows, which identify a scenario's finding. The surrounding text may change between releases. */
+/**
+ * Extracts the differing rows, which identify a scenario's finding. The surrounding text may change between releases.
+ */
 export const differingRows = (message: string): string | undefined =>
   message.match(/^[+-] (?!answer)\w+: \w+=.*/gm)?.join(" ");
 

@@ -80,7 +80,8 @@ describe.each(projects)("plans and programs of release $release", ({ release, cw
     for (const file of stored("explore/defect-1.regression.mjs")) cpSync(join(cwd, file), join(cwd, "defect.test.mjs"));
     const messages = Object.values(await failuresOfTests(cwd, stored("emitted.test.ts", "defect.test.mjs"))).flat();
     const ofLocks = messages.filter((message) => /FAILED|did not hold/.test(message));
-    // Tests emitted by older releases fail with an assertion error. Those of newer releases throw the finding's message.
+    // Tests emitted by older releases fail with an assertion error. Those of newer releases throw the finding's
+    // message.
     const ofReplicas = messages.filter(
       (message) => !ofLocks.includes(message) && /^(AssertionError|Error: When )/.test(message),
     );

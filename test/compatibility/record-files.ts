@@ -115,8 +115,8 @@ export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unkn
 };
 
 /**
- * Records a small run of each command, plus the given parts, with a built release. Removes machine-specific names from the files, and packs
- * them into an archive.
+ * Records a small run of each command, plus the given parts, with a built release. Removes machine-specific names from
+ * the files, and packs them into an archive.
  */
 export async function recordFiles(root: string, parts: readonly string[], archive: string): Promise<void> {
   const work = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-")));

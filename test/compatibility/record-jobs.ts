@@ -50,7 +50,9 @@ export async function recordCrashSteps({ work, find }: Recorder): Promise<void> 
   ]);
 }
 
-/** Stores the worker test of a worker that repeats and loses jobs, with the entries that `harness accept` wrote for it. */
+/**
+ * Stores the worker test of a worker that repeats and loses jobs, with the entries that `harness accept` wrote for it.
+ */
 export async function recordWorkerTest({ work, harness, find }: Recorder): Promise<void> {
   cpSync(join(thisPackage, "test/compatibility/programs/receipts.mjs"), join(work, "jobs/receipts.mjs"));
   const options = ["--seed", "7", "--bullmq", "receipts", "--background-within", "500ms"];

@@ -9,7 +9,10 @@ const RUNS: Readonly<Record<string, readonly string[]>> = {
   replicas: "converge --crdt ./accepted/notes.mjs(bug=clears) --seed 7 --schedules 60 --threads 1".split(" "),
 };
 
-/** Stores a failing run of a lock and of replicas, each with its arguments and the entries that `harness accept` wrote for it. */
+/**
+ * Stores a failing run of a lock and of replicas, each with its arguments and the entries that `harness accept` wrote
+ * for it.
+ */
 export async function recordKnownCauses({ work, harness, find }: Recorder): Promise<void> {
   cpSync(join(thisPackage, "test/fixtures/known/fails-open.mjs"), join(work, "accepted/fails-open.mjs"));
   cpSync(join(thisPackage, "test/fixtures/converge/apps/notes.mjs"), join(work, "accepted/notes.mjs"));

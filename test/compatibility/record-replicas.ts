@@ -3,7 +3,9 @@ import { join } from "node:path";
 import { REPLICAS, thisPackage } from "./package.ts";
 import type { Recorder } from "./record-files.ts";
 
-/** For each sync method, a `defineReplicas` application with a bug, and the number of schedules needed to find the bug. */
+/**
+ * For each sync method, a `defineReplicas` application with a bug, and the number of schedules needed to find the bug.
+ */
 const applications: Readonly<Record<string, readonly [application: string, schedules: string]>> = {
   server: ["notes.mjs(bug=clears)", "60"],
   restart: ["notes.mjs(bug=forgets)", "200"],
@@ -20,7 +22,9 @@ export async function recordReplicas(recorder: Recorder): Promise<void> {
   }
 }
 
-/** Stores a failing search of simulated browsers that sync over HTTP, and one of browsers that sync over a WebSocket. */
+/**
+ * Stores a failing search of simulated browsers that sync over HTTP, and one of browsers that sync over a WebSocket.
+ */
 export async function recordDevices(recorder: Recorder): Promise<void> {
   for (const name of ["sync-push-pull", "sync-websocket"]) {
     cpSync(join(thisPackage, "examples", name), join(recorder.work, "applications", name), { recursive: true });

@@ -20,7 +20,9 @@ const search = (schema: string, server: string): string[] => [
   `scenario/${server}`,
 ];
 
-/** Stores the example of `harness init scenario`, a counterexample for each property, and the race as a known finding. */
+/**
+ * Stores the example of `harness init scenario`, a counterexample for each property, and the race as a known finding.
+ */
 export async function recordScenarios({ work, harness, store, find }: Recorder): Promise<void> {
   const derive = (from: string, to: string, change: (text: string) => string) =>
     writeFileSync(join(work, "scenario", to), change(readFileSync(join(work, "scenario", from), "utf8")));
@@ -37,7 +39,10 @@ export async function recordScenarios({ work, harness, store, find }: Recorder):
   writeFileSync(join(work, "scenario", KNOWN_RUN), JSON.stringify(race));
 }
 
-/** Stores counterexamples for the example shop, found with reused processes: two from its scenario, and one from its API tests. */
+/**
+ * Stores counterexamples for the example shop, found with reused processes: two from its scenario, and one from its API
+ * tests.
+ */
 export async function recordWarmSearches({ work, find }: Recorder): Promise<void> {
   const tests = "scenario/coupon-tests.mjs";
   cpSync(fileURLToPath(new URL("programs/coupon-tests.mjs", import.meta.url)), join(work, tests));

@@ -29,7 +29,10 @@ const findings: Readonly<Record<string, readonly string[]>> = {
   "app-late": [...orders, "--answer-within", "2s", "--env", "TIMEOUT_MS=9000", ...server],
 };
 
-/** Stores counterexamples of `app --virtual`, the files that `harness init` generates from the last one, and a known finding. */
+/**
+ * Stores counterexamples of `app --virtual`, the files that `harness init` generates from the last one, and a known
+ * finding.
+ */
 export async function recordServices({ work, harness, store, find }: Recorder): Promise<void> {
   cpSync(join(thisPackage, "test/fixtures/app/virtual"), join(work, "service"), { recursive: true });
   for (const [name, args] of Object.entries(findings)) await find(join(SIMULATED, name), [...search, ...args]);

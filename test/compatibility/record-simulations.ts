@@ -27,8 +27,8 @@ const symptoms: Readonly<Record<string, readonly [member: string, fault: string]
 };
 
 /**
- * Stores a search without findings and a counterexample for each kind of fault. Each built-in simulation that is new in the release gets
- * two counterexamples: one from running it by name, and one from a copy made by `harness init`.
+ * Stores a search without findings and a counterexample for each kind of fault. Each built-in simulation that is new in
+ * the release gets two counterexamples: one from running it by name, and one from a copy made by `harness init`.
  */
 export async function recordSimulations({ work, harness, store, find }: Recorder): Promise<void> {
   const explore = (name: string, ...args: string[]) =>

@@ -1,5 +1,5 @@
-// node test/compatibility/record.ts CHECKOUT COMMIT [PART...]: records the manual and stored files of the release in CHECKOUT.
-// Build the checkout first, with `npm ci && npm run build`.
+// node test/compatibility/record.ts CHECKOUT COMMIT [PART...]: records the manual and stored files of the release in
+// CHECKOUT. Build the checkout first, with `npm ci && npm run build`.
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { RELEASES } from "./package.ts";

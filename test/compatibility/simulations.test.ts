@@ -14,8 +14,8 @@ import {
 } from "./package.ts";
 
 /**
- * The stable part of a failure message. It omits the diff that Node appends to assertions, which varies by version, and the wait
- * for recovery, which depends on when the run last polled.
+ * The stable part of a failure message. It omits the diff that Node appends to assertions, which varies by version, and
+ * the wait for recovery, which depends on when the run last polled.
  */
 const firstLine = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 

@@ -32,7 +32,8 @@ describe.each(await unpackEach(releases))("files stored by release $release", ({
   });
 
   test("harness export reads every event field from both text and binary histories", async () => {
-    // The compared configurations (arms) and their trials run concurrently, so only the event order within each round matters.
+    // The compared configurations (arms) and their trials run concurrently, so only the event order within each round
+    // matters.
     const byArm = (a, b) => String(a.arm).localeCompare(String(b.arm)) || a.round - b.round;
     const eventsIn = (folder: string) =>
       text(`${folder}/history.ndjson`)

@@ -3,7 +3,9 @@ import { join } from "node:path";
 import { afterAll, expect } from "vitest";
 import { openCommand, thisPackage, variables } from "./package.ts";
 
-/** Gives the tests of a `describe` block the command and the files of an unpacked release, and removes them afterwards. */
+/**
+ * Gives the tests of a `describe` block the command and the files of an unpacked release, and removes them afterwards.
+ */
 export function useProject(cwd: string) {
   const command = openCommand(thisPackage, cwd, variables);
   afterAll(async () => {
@@ -15,7 +17,9 @@ export function useProject(cwd: string) {
   const json = (path: string) => JSON.parse(text(path));
   const stored = (...paths: string[]) => paths.filter((path) => existsSync(join(cwd, path)));
 
-  /** Runs a command and accepts any verdict, because verdicts may be corrected. Usage errors and crashes fail the test. */
+  /**
+   * Runs a command and accepts any verdict, because verdicts may be corrected. Usage errors and crashes fail the test.
+   */
   async function harness(...args: string[]) {
     const ended = await command.run(...args);
     expect(ended.exitCode, `${args.join(" ")}: ${ended.stderr}`).toBeLessThanOrEqual(2);

@@ -2,7 +2,10 @@ import { stripVTControlCharacters } from "node:util";
 
 /** A documentation page, parsed into the files to write and the commands to run, in page order. */
 export interface Page {
-  /** Code blocks whose first line is a comment with a file name. A later block with the same name replaces the file from that point on. */
+  /**
+   * Code blocks whose first line is a comment with a file name. A later block with the same name replaces the file from
+   * that point on.
+   */
   files: readonly { name: string; contents: string; line: number }[];
   commands: readonly DocumentedCommand[];
 }
@@ -18,7 +21,8 @@ export interface DocumentedCommand {
 }
 
 /**
- * Directives go in `<!-- test: ... -->` before a block, or in `<!-- test page: ... -->` for the whole page, separated by `;`:
+ * Directives go in `<!-- test: ... -->` before a block, or in `<!-- test page: ... -->` for the whole page, separated
+ * by `;`:
  * - `exit 1`: the expected exit code, if it is not 0
  * - `env HARNESS_DRY_RUN=true`, `replace "10m" with "1s"`: shorten the command, except in `npm run soak:docs`
  * - `soak exit 1`: the expected exit code in `npm run soak:docs`, where the command runs to its verdict
@@ -79,8 +83,8 @@ export function shortened({ written, directives: { replace } }: DocumentedComman
 }
 
 /**
- * Returns the lines of a sample that do not appear in the real output in the same order. Numbers, IDs and line breaks are ignored, because
- * they vary between runs. `...` matches anything.
+ * Returns the lines of a sample that do not appear in the real output in the same order. Numbers, IDs and line breaks
+ * are ignored, because they vary between runs. `...` matches anything.
  */
 export function missingFrom(output: string, sample: string): string[] {
   const real = shapeOf(output);

@@ -11,12 +11,16 @@ export interface CommandOutcome {
   ms: number;
 }
 
-/** Creates a project folder with the package installed, as a reader would have it. `npx harness` runs this checkout's build. */
+/**
+ * Creates a project folder with the package installed, as a reader would have it. `npx harness` runs this checkout's
+ * build.
+ */
 export function readersFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-docs-"));
   mkdirSync(join(folder, "node_modules"));
   mkdirSync(join(folder, ".programs"));
-  // The package is copied, as in a real install, because vite transforms any file whose real path is outside node_modules.
+  // The package is copied, as in a real install, because vite transforms any file whose real path is outside
+  // node_modules.
   const installed = join(folder, "node_modules", "holdfast");
   for (const path of ["package.json", "dist"]) cpSync(path, join(installed, path), { recursive: true });
   const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
@@ -43,7 +47,10 @@ exec "${real}" "$@"
   return folder;
 }
 
-/** Writes a page's files and runs its commands sequentially in one folder, so that each command sees the files of earlier ones. */
+/**
+ * Writes a page's files and runs its commands sequentially in one folder, so that each command sees the files of
+ * earlier ones.
+ */
 export async function runPage(page: Page, folder: string, { full }: { full: boolean }): Promise<CommandOutcome[]> {
   const outcomes: CommandOutcome[] = [];
   for (const command of page.commands) {
@@ -54,8 +61,8 @@ export async function runPage(page: Page, folder: string, { full }: { full: bool
 }
 
 /**
- * Writes each file in the version that applies at `line`. A guide may show a command before the files that it needs, so the first version
- * of every file exists from the start.
+ * Writes each file in the version that applies at `line`. A guide may show a command before the files that it needs, so
+ * the first version of every file exists from the start.
  */
 function writeFiles({ files }: Page, line: number, folder: string): void {
   for (const [index, file] of files.entries()) {

@@ -4,14 +4,19 @@ import { describe, test, vi } from "vitest";
 import { missingFrom, readPage } from "./page.ts";
 import { readersFolder, removeFolder, runPage } from "./run-page.ts";
 
-/** The pages whose commands are tested before every change. The other pages take many minutes, so test/long covers them. */
+/**
+ * The pages whose commands are tested before every change. The other pages take many minutes, so test/long covers them.
+ */
 export const FIRST_PAGES = ["README.md", "docs/tutorial.md"];
 
-/** `npm run soak:docs` runs every command as written. Otherwise, long commands are shortened by the page's directives. */
+/**
+ * `npm run soak:docs` runs every command as written. Otherwise, long commands are shortened by the page's directives.
+ */
 const full = process.env.HOLDFAST_DOCS_FULL === "1";
 
 export function testPages(paths: readonly string[]): void {
-  // Most commands start servers and workers, so on two cores, more concurrent pages would only starve each other of CPU.
+  // Most commands start servers and workers, so on two cores, more concurrent pages would only starve each other of
+  // CPU.
   vi.setConfig({ maxConcurrency: 2 });
 
   describe.concurrent("the commands of the documentation work as pasted", () => {
@@ -26,7 +31,8 @@ export function testPages(paths: readonly string[]): void {
         const { exit: usual, soakExit } = expected[index]!.directives;
         const exit = full ? (soakExit ?? usual) : usual;
         expect.soft(exitCode, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toBe(exit);
-        // A sample shows the verdict of the shortened command, so it is not compared if the full command exits with another code.
+        // A sample shows the verdict of the shortened command, so it is not compared if the full command exits with
+        // another code.
         const { sample } = expected[index]!;
         if (sample === undefined || exitCode !== usual) return;
         expect.soft(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);

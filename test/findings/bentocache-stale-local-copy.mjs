@@ -1,4 +1,5 @@
-// bentocache 1.6.1: a Redis reply that arrives after its key was invalidated is stored in the local cache for the whole TTL.
+// bentocache 1.6.1: a Redis reply that arrives after its key was invalidated is stored in the local cache for the whole
+// TTL.
 //   npm install bentocache@1.6.1 ioredis@5; node bentocache-stale-local-copy.mjs PORT_OF_AN_EMPTY_REDIS
 import { setTimeout as sleep } from "node:timers/promises";
 import { BentoCache, bentostore } from "bentocache";

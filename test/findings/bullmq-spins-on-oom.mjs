@@ -1,4 +1,5 @@
-// bullmq 6.7.0: while Redis replies with OOM errors, a worker polls for jobs in a busy loop. It recovers once memory is available.
+// bullmq 6.7.0: while Redis replies with OOM errors, a worker polls for jobs in a busy loop. It recovers once memory is
+// available.
 //   npm install bullmq@6.7.0 ioredis; node bullmq-spins-on-oom.mjs PORT_OF_AN_EMPTY_REDIS
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";

@@ -1,5 +1,6 @@
-// redis 5.12.5: if a connection is reset in the turn of the event loop in which a command is queued, later commands get the replies
-// of other commands, and the newest one hangs. The client writes the command to the closed socket, and still waits for its reply.
+// redis 5.12.5: if a connection is reset in the turn of the event loop in which a command is queued, later commands get
+// the replies of other commands, and the newest one hangs. The client writes the command to the closed socket, and
+// still waits for its reply.
 //   npm install redis@5.12.5; node node-redis-replies-out-of-step.mjs PORT_OF_AN_EMPTY_REDIS
 import { setTimeout as sleep } from "node:timers/promises";
 import { createClient } from "redis";

@@ -1,5 +1,5 @@
-// redis-semaphore 5.8.0, RedlockMutex: one unresponsive node out of three makes acquire hang, even if acquireTimeout is set.
-// Acquire waits for a reply from every node, and has no per-node timeout.
+// redis-semaphore 5.8.0, RedlockMutex: one unresponsive node out of three makes acquire hang, even if acquireTimeout is
+// set. Acquire waits for a reply from every node, and has no per-node timeout.
 import { createServer } from "node:net";
 import { Redis } from "ioredis";
 import { RedlockMutex } from "redis-semaphore";

@@ -1,5 +1,5 @@
-// @socket.io/redis-streams-adapter 0.3.1: a server that has not read an entry yet reads from "$" again after a reconnect.
-// It misses the broadcasts sent while it was disconnected. A server that has read an entry resumes from that entry.
+// @socket.io/redis-streams-adapter 0.3.1: a server that has not read an entry yet reads from "$" again after a
+// reconnect. It misses the broadcasts sent while it was disconnected. A server that has read an entry resumes there.
 //   npm install @socket.io/redis-streams-adapter@0.3.1 socket.io@4 socket.io-client@4 ioredis
 //   node redis-streams-adapter-lost-broadcast.mjs PORT_OF_AN_EMPTY_REDIS
 import { once } from "node:events";

@@ -1,5 +1,6 @@
-// redlock 5.0.0-beta.2 (installed under the alias redlock5): `using` signals a lost lock after it has released the lock.
-// An extension that is in flight when the routine ends sets the timer for the next extension, and that timer is never cleared.
+// redlock 5.0.0-beta.2 (installed under the alias redlock5): `using` signals a lost lock after it has released the
+// lock. An extension that is in flight when the routine ends sets the timer for the next extension, and that timer is
+// never cleared.
 import { Redis } from "ioredis";
 import { default as Redlock } from "redlock5";
 

@@ -1,5 +1,6 @@
 // redlock-universal 0.8.5, createRedlock: a failed acquire leaves its key on nodes that replied late.
-// It unlocks only the nodes that replied OK, whereas Redlock unlocks all. No client can acquire the lock until the 30 s TTL expires.
+// It unlocks only the nodes that replied OK, whereas Redlock unlocks all. No client can acquire the lock until the 30 s
+// TTL expires.
 import { Redis } from "ioredis";
 import { createRedlock, IoredisAdapter } from "redlock-universal";
 

@@ -1,5 +1,6 @@
 // redlock-universal 0.8.5: with a TTL of 1,250 ms or less, using() renews the lock in a busy loop.
-// It renews at 80% of the TTL, but a renewal that is due within its minimum interval of 1 s runs immediately, every time.
+// It renews at 80% of the TTL, but a renewal that is due within its minimum interval of 1 s runs immediately, every
+// time.
 import { Redis } from "ioredis";
 import { createLock, IoredisAdapter } from "redlock-universal";
 

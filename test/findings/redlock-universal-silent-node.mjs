@@ -1,5 +1,6 @@
-// redlock-universal 0.8.5: one unresponsive node out of three makes every acquire fail, although the other two form a majority.
-// Acquire waits up to 5 s for every node. With a shorter TTL, the keys on the other nodes have expired by then.
+// redlock-universal 0.8.5: one unresponsive node out of three makes every acquire fail, although the other two form a
+// majority. Acquire waits up to 5 s for every node. With a shorter TTL, the keys on the other nodes have expired by
+// then.
 import { createServer } from "node:net";
 import { Redis } from "ioredis";
 import { createRedlock, IoredisAdapter } from "redlock-universal";

@@ -1,7 +1,10 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 
-/** Starts a proxy for the Redis at `redisPort`. `onReply` receives each chunk from Redis, and the client socket to forward it to. */
+/**
+ * Starts a proxy for the Redis at `redisPort`. `onReply` receives each chunk from Redis, and the client socket to
+ * forward it to.
+ */
 export async function startReplyProxy(redisPort, onReply) {
   const server = createServer((client) => {
     const redis = connect(redisPort, "127.0.0.1");

@@ -1,5 +1,6 @@
-// simple-redis-mutex 3.0.0: refreshTimeout is not atomic. It checks the owner with one command and sets the TTL with another.
-// Between the two, A's lock expires and B acquires it for a minute. A's refresh then shortens B's lock to A's TTL of 100 ms.
+// simple-redis-mutex 3.0.0: refreshTimeout is not atomic. It checks the owner with one command and sets the TTL with
+// another. Between the two, A's lock expires and B acquires it for a minute. A's refresh then shortens B's lock to A's
+// TTL of 100 ms.
 import { createClient } from "redis";
 import { tryLock } from "simple-redis-mutex";
 

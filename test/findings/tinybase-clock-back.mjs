@@ -1,4 +1,5 @@
-// TinyBase 10.0.1: a store loads nothing from its own file after the clock went back, and its next save erases the file.
+// TinyBase 10.0.1: a store loads nothing from its own file after the clock went back, and its next save erases the
+// file.
 //   npm install tinybase@10.0.1
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

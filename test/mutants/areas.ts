@@ -1,7 +1,9 @@
 export interface Area {
   /** The files and folders to mutate, which contain code that decides a verdict. */
   sources: string[];
-  /** Globs for the tests that must catch a mutant of these sources. They run in this order, so list the fastest first. */
+  /**
+   * Globs for the tests that must catch a mutant of these sources. They run in this order, so list the fastest first.
+   */
   tests: string[];
 }
 

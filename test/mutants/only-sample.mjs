@@ -1,4 +1,5 @@
-// Stryker selects mutants by code range, and a range includes all mutants inside it. This plugin skips those that are not in the sample.
+// Stryker selects mutants by code range, and a range includes all mutants inside it. This plugin skips those that are
+// not in the sample.
 export const NOT_DRAWN = "not in the sample";
 
 export const identify = ({ fileName, location: { start, end }, replacement }) =>

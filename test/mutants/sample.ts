@@ -41,7 +41,10 @@ export async function listMutants(files: readonly string[]): Promise<Mutant[]> {
   });
 }
 
-/** Whether a mutant empties a string of four or more words. Shorter strings are kept, because they may name states such as "not tested". */
+/**
+ * Whether a mutant empties a string of four or more words. Shorter strings are kept, because they may name states such
+ * as "not tested".
+ */
 export function emptiesSentence({ mutatorName, original }: Mutant): boolean {
   const words = original.replace(/\$\{[^}]*\}/g, "").split(/\s+/);
   return mutatorName === "StringLiteral" && words.filter((word) => /[a-z]/i.test(word)).length >= 4;

@@ -33,7 +33,10 @@ interface Accusation {
   replay: string;
 }
 
-/** The outcome of one command. A judgement is one lock's verdict in a scenario, a trial, or the comparison of `harness lock`. */
+/**
+ * The outcome of one command. A judgement is one lock's verdict in a scenario, a trial, or the comparison of
+ * `harness lock`.
+ */
 interface Outcome {
   judgements: number;
   /** All findings, including false positives. */
@@ -43,8 +46,8 @@ interface Outcome {
 }
 
 /**
- * Runs correct locks on a machine under load, and prints every false positive: a finding that would not occur on an idle machine. The
- * folders of those runs are kept, with their histories.
+ * Runs correct locks on a machine under load, and prints every false positive: a finding that would not occur on an
+ * idle machine. The folders of those runs are kept, with their histories.
  */
 export async function soakAccused(args: string[]): Promise<number> {
   const { values } = parseArgs({
@@ -55,7 +58,10 @@ export async function soakAccused(args: string[]): Promise<number> {
       minutes: { type: "string", default: "600" },
       only: { type: "string" },
       load: { type: "string", default: "20" },
-      /** The number of concurrent runs. They replace busy loops, so the load stays the same and the soak finishes sooner. */
+      /**
+       * The number of concurrent runs. They replace busy loops, so the load stays the same and the soak finishes
+       * sooner.
+       */
       "at-once": { type: "string", default: "4" },
     },
   });

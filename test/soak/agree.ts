@@ -8,9 +8,9 @@ const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/agree");
 
 /**
- * Checks that `explore` and `lock --virtual` reach the same verdict for each built-in lock, and with `--real`, that `lock` does too. Each
- * counterexample of the search, whether it shows a defect or something that is not guaranteed, is then replayed as a `lock --virtual` run
- * and must violate the same properties.
+ * Checks that `explore` and `lock --virtual` reach the same verdict for each built-in lock, and with `--real`, that
+ * `lock` does too. Each counterexample of the search, whether it shows a defect or something that is not guaranteed, is
+ * then replayed as a `lock --virtual` run and must violate the same properties.
  */
 export async function soakAgree(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({

@@ -1,5 +1,5 @@
-// Runs built-in locks through the bridge protocol, with a slow start. This shows which bugs are detected without the search, as for a lock
-// written in another language.
+// Runs built-in locks through the bridge protocol, with a slow start. This shows which bugs are detected without the
+// search, as for a lock written in another language.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,7 +8,9 @@ import { brokenLocks, lockRegistry } from "../../workloads/locks/registry.ts";
 
 const SOUND = ["set-nx", "set-nx-fenced", "set-nx-renewing"];
 const RENEWING = /renew|never-tells/;
-/** The bridge protocol cannot expose these locks' bugs, so a passing run must report the given feature as not tested. */
+/**
+ * The bridge protocol cannot expose these locks' bugs, so a passing run must report the given feature as not tested.
+ */
 const UNTESTED = {
   "broken-fence-after-set": "fencing tokens",
   "broken-redlock-without-validity": "multiple Redis servers",

@@ -20,7 +20,10 @@ const LOCKS = {
   python: ["--lock", './workloads/bridges/python/redis-py-lock.py(interpreter="/usr/bin/python3")'],
 };
 
-/** A changed lock must fail by a metric, and these tests feed none. Unchanged runs keep them, because they could fail falsely. */
+/**
+ * A changed lock must fail by a metric, and these tests feed none. Unchanged runs keep them, because they could fail
+ * falsely.
+ */
 const ONLY_METRICS = ["--skip-tests", "plain-handler,trials,search"];
 
 export interface PlannedRun {

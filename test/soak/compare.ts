@@ -1,6 +1,7 @@
-// Checks that `harness compare` distinguishes a slower lock from a slower machine. Records real runs on an idle machine, on a busy one and
-// on a single core, and compares their HTML reports pairwise. Runs already in --out are reused, and --only limits which are added.
-// Unclear pairs of unchanged code then get the workflow's second step, and the runs are also judged as trends.
+// Checks that `harness compare` distinguishes a slower lock from a slower machine. Records real runs on an idle
+// machine, on a busy one and on a single core, and compares their HTML reports pairwise. Runs already in --out are
+// reused, and --only limits which are added. Unclear pairs of unchanged code then get the workflow's second step, and
+// the runs are also judged as trends.
 
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -153,7 +154,9 @@ function planDrift(first: StoredRun | undefined): PlannedRun[] {
 
 const isPassed = ({ status, verdict }: CompareResult): boolean => status === "passed" && verdict !== "inconclusive";
 
-/** Whether a gated metric detected the change. A failed check alone does not count, because this soak tests the metrics. */
+/**
+ * Whether a gated metric detected the change. A failed check alone does not count, because this soak tests the metrics.
+ */
 const isRegressed = ({ status, metrics }: CompareResult): boolean =>
   status === "failed" && metrics.some(({ gated, verdict }) => gated && verdict === "regressed");
 

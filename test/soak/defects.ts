@@ -23,8 +23,8 @@ const KNOWN: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * Searches each library and each deliberately broken lock for ten seconds, and reports which known bugs were found. With `--real`, each
- * defect is also replayed on real processes.
+ * Searches each library and each deliberately broken lock for ten seconds, and reports which known bugs were found.
+ * With `--real`, each defect is also replayed on real processes.
  */
 export async function soakDefects(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
@@ -74,7 +74,8 @@ export async function soakDefects(args: string[]): Promise<number> {
 }
 
 function howFound(known: string, result: ExploreResult, isBroken: boolean): string | undefined {
-  // Most broken locks derive from set-nx and inherit its late grant. That does not count as the bug they were written to show.
+  // Most broken locks derive from set-nx and inherit its late grant. That does not count as the bug they were written
+  // to show.
   const isOwn = ({ tag }: ExploredDefect) => !isBroken || known === "validity" || tag !== "validity: dead grant";
   const timesMs = result.defects
     .filter(

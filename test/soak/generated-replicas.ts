@@ -1,5 +1,5 @@
-// Measures how often `converge` gives the wrong verdict on generated designs. test/fixtures/generated-replicas contains the designs, and
-// the witnesses: fixed scenarios that determine, without Holdfast, whether a design is broken.
+// Measures how often `converge` gives the wrong verdict on generated designs. test/fixtures/generated-replicas contains
+// the designs, and the witnesses: fixed scenarios that determine, without Holdfast, whether a design is broken.
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { runConverge } from "../../harness/converge/run-converge.ts";

@@ -1,5 +1,5 @@
-// Checks the race condition search against an independent judge that uses a different method. test/fixtures/generated-services contains the
-// services and the judge.
+// Checks the race condition search against an independent judge that uses a different method.
+// test/fixtures/generated-services contains the services and the judge.
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -40,7 +40,10 @@ function askJudge(cwd: string): Promise<Record<string, Answer["conviction"]>> {
   });
 }
 
-/** Derives the verdict that a run with only this service's routes would have. A service with no routes in the result passes. */
+/**
+ * Derives the verdict that a run with only this service's routes would have. A service with no routes in the result
+ * passes.
+ */
 function readVerdict(routes: HttpRouteOutcome[], { name }: Recipe): Pick<Answer, "verdict" | "detail"> {
   const own = routes.filter(({ route }) => route.includes(`/${name}/`));
   const wrong = own.find(({ grade }) => grade.startsWith("wrong"));
@@ -80,8 +83,8 @@ function nameOutcome({ verdict, conviction }: Answer): string {
 export const isMissed = ({ verdict, conviction }: Answer): boolean => verdict === "PASSED" && conviction !== undefined;
 
 /**
- * No service that the judge found faulty may pass, and at most one service in twenty may be UNKNOWN. A FAILED verdict that the judge did
- * not confirm is printed for manual review.
+ * No service that the judge found faulty may pass, and at most one service in twenty may be UNKNOWN. A FAILED verdict
+ * that the judge did not confirm is printed for manual review.
  */
 export async function soakGeneratedServices(args: string[]): Promise<number> {
   const { values } = parseArgs({

@@ -1,4 +1,5 @@
-// Checks the crash test and `redeliver` against generated workers. test/fixtures/generated-workers computes the expected results.
+// Checks the crash test and `redeliver` against generated workers. test/fixtures/generated-workers computes the
+// expected results.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -39,7 +40,10 @@ async function runWorker(recipe: Recipe, fault: string, bin: string) {
 
 const toHarm = ({ outcome }) => (["lost", "half-done"].includes(outcome) ? "missing" : outcome);
 
-/** Runs the crash test and checks the result of every step, because the overall verdict could hide a missed defect behind a found one. */
+/**
+ * Runs the crash test and checks the result of every step, because the overall verdict could hide a missed defect
+ * behind a found one.
+ */
 export async function crashWorker(recipe: Recipe, bin = BIN) {
   const result = await runWorker(recipe, "worker-kill", bin);
   const steps = computeCrashes(recipe);

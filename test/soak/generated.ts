@@ -10,14 +10,20 @@ import type { Recipe } from "../fixtures/locks/recipes.ts";
 export interface Answer {
   recipe: Recipe;
   schedules: number;
-  /** Describes a wrong verdict, starting with `accused`, `missed` or `false cause`. Undefined if the verdict was correct. */
+  /**
+   * Describes a wrong verdict, starting with `accused`, `missed` or `false cause`. Undefined if the verdict was
+   * correct.
+   */
   wrong?: string | undefined;
 }
 
-/** Generates locks that are alternately correct and broken, and yields for each whether Holdfast's verdict was correct. */
+/**
+ * Generates locks that are alternately correct and broken, and yields for each whether Holdfast's verdict was correct.
+ */
 export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGenerator<Answer> {
   const program = await bundleProgram("test/soak/programs/judge-generated.ts");
-  // The bundle is treated as a package, so it is not reloaded for each schedule. This is safe because it has no module state.
+  // The bundle is treated as a package, so it is not reloaded for each schedule. This is safe because it has no module
+  // state.
   const [lock] = await findMatrixLocks([await bundleProgram("test/fixtures/locks/generated.ts")], process.cwd());
   const args = [program, JSON.stringify(await prepareLockForSearch(lock!)), String(seed), String(count)];
   const run = execa(process.execPath, [...SHORT_RUN_V8_FLAGS, ...args], { buffer: false, stderr: "inherit" });
@@ -30,7 +36,10 @@ export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGe
   }
 }
 
-/** Requires no findings for correct locks and no wrongly stated causes. 95% of the bugs must be found, under the expected property. */
+/**
+ * Requires no findings for correct locks and no wrongly stated causes. 95% of the bugs must be found, under the
+ * expected property.
+ */
 export async function soakGenerated(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,

@@ -26,12 +26,15 @@ const BUGS: readonly KnownBug[] = [
   { affected: "loro@1.16.4", mended: "loro@1.20.0", oracle: "UNDO" },
 ];
 
-/** Increasing search durations. Most bugs appear within seconds, so a longer search runs only if the shorter one found nothing. */
+/**
+ * Increasing search durations. Most bugs appear within seconds, so a longer search runs only if the shorter one found
+ * nothing.
+ */
 const TIMES = ["10s", "40s", "3m"];
 
 /**
- * Searches old library versions, installed from the registry, without any hints about their bugs. A bug counts as found if a counterexample
- * passes with the version that fixed it.
+ * Searches old library versions, installed from the registry, without any hints about their bugs. A bug counts as found
+ * if a counterexample passes with the version that fixed it.
  * @param only the affected versions to search, or an empty array for all
  */
 export async function soakKnownBugs(only: string[]): Promise<number> {

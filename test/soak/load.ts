@@ -15,8 +15,8 @@ export interface Load {
 }
 
 /**
- * Keeps the machine at `level` runnable processes, regardless of other load, by adding and removing busy loops. The loops inherit this
- * process's priority.
+ * Keeps the machine at `level` runnable processes, regardless of other load, by adding and removing busy loops. The
+ * loops inherit this process's priority.
  */
 export function keepLoaded(level: number | (() => number)): Load {
   const loops: ChildProcess[] = [];
@@ -47,7 +47,10 @@ export function keepLoaded(level: number | (() => number)): Load {
   };
 }
 
-/** Counts the runnable processes, excluding this one. Falls back to the one-minute load average if /proc/stat does not exist. */
+/**
+ * Counts the runnable processes, excluding this one. Falls back to the one-minute load average if /proc/stat does not
+ * exist.
+ */
 function runnable(): number {
   if (!existsSync("/proc/stat")) return loadavg()[0] ?? 0;
   return Number(/^procs_running (\d+)$/m.exec(readFileSync("/proc/stat", "utf8"))?.[1] ?? 1) - 1;

@@ -3,7 +3,10 @@ import { compareModel } from "../fixtures/simulation/compare-model.ts";
 
 const COMMANDS_AT_ONCE = 100_000;
 
-/** Runs a long differential test of the simulated Redis against a real one, and prints each command whose replies differ. */
+/**
+ * Runs a long differential test of the simulated Redis against a real one, and prints each command whose replies
+ * differ.
+ */
 export async function soakModel(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,

@@ -7,8 +7,8 @@ import { execa } from "execa";
 import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
 
 /**
- * Performs short runs with random faults, each with its own seed. A run must not leave a process, folder or fault behind, hang, or be
- * UNKNOWN without a reason. Prints each run that does, with the command that reproduces it.
+ * Performs short runs with random faults, each with its own seed. A run must not leave a process, folder or fault
+ * behind, hang, or be UNKNOWN without a reason. Prints each run that does, with the command that reproduces it.
  */
 export async function soakFaults(args: string[]): Promise<number> {
   const { values } = parseArgs({
@@ -85,7 +85,10 @@ interface SoakOutcome {
   problems: string[];
 }
 
-/** A run that exceeds this time counts as hung. A one-second run normally takes a few seconds, including start-up and draining. */
+/**
+ * A run that exceeds this time counts as hung. A one-second run normally takes a few seconds, including start-up and
+ * draining.
+ */
 const HANGS_AFTER_MS = 120_000;
 const bin = resolve("dist/harness/cli/bin.js");
 
@@ -190,7 +193,9 @@ async function leftBehind(pid: number, temporary: string): Promise<string[]> {
   return [...processes, ...foldersIn(temporary).map((name) => `folder left: ${name}`)];
 }
 
-/** Lists only Holdfast's folders, because other programs keep caches in the temporary folder, such as compiled modules. */
+/**
+ * Lists only Holdfast's folders, because other programs keep caches in the temporary folder, such as compiled modules.
+ */
 const foldersIn = (temporary: string) => readdirSync(temporary).filter((name) => name.startsWith("holdfast"));
 
 function orphansOf(harnessPid: number): string[] {

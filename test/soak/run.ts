@@ -16,8 +16,8 @@
 // npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
 // npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
 // npm run soak -- schedulers [NAME ...]
-// npm run soak -- compare [--only PATTERN] [--duration TIME] [--seed N] [--out FOLDER] [--bin PATH]
-// Soaks are long runs that look for problems a test cannot find. Each is described in its own file, and exits with 1 on failure.
+// npm run soak -- compare [--only PATTERN] [--duration TIME] [--seed N] [--out FOLDER] [--bin PATH] Soaks are long runs
+// that look for problems a test cannot find. Each is described in its own file, and exits with 1 on failure.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
 import { soakBridged } from "./bridged.ts";

@@ -19,8 +19,9 @@ export interface PlayedPart {
 }
 
 /**
- * Tests a correct lock in virtual time, and prints every finding. There must be none. With `--twice`, each schedule also runs in a second
- * process and must produce the same events. `--node` selects a different Node executable for the second process.
+ * Tests a correct lock in virtual time, and prints every finding. There must be none. With `--twice`, each schedule
+ * also runs in a second process and must produce the same events. `--node` selects a different Node executable for the
+ * second process.
  */
 export async function soakVirtual(args: string[]): Promise<number> {
   const { values } = parseArgs({

@@ -54,7 +54,10 @@ export const systemOf = (
   network,
 });
 
-/** Injects a fault. It is healed by the end of the test at the latest, so that one failing test does not cause others to fail. */
+/**
+ * Injects a fault. It is healed by the end of the test at the latest, so that one failing test does not cause others to
+ * fail.
+ */
 export async function inject(
   name: string,
   parameters: FaultParameters = {},

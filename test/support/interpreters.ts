@@ -1,6 +1,9 @@
 import { spawnSync } from "node:child_process";
 
-/** Finds an interpreter that succeeds with `args`. /usr/bin is tried after PATH, because Debian's packages are installed only for it. */
+/**
+ * Finds an interpreter that succeeds with `args`. /usr/bin is tried after PATH, because Debian's packages are installed
+ * only for it.
+ */
 const findInterpreter = (name: string, ...args: string[]): string | undefined =>
   [name, `/usr/bin/${name}`].find((program) => spawnSync(program, args, { stdio: "ignore" }).status === 0);
 

@@ -7,7 +7,10 @@ export { canBeAlone } from "./loopback-namespace.ts";
 
 const load = ["--workers", "2", "--rounds", "1", "--rate", "600", "--job-time", "constant(20ms)"];
 
-/** Runs `harness` in the namespace. The shell command `server` runs there in the background, and `before` completes first. */
+/**
+ * Runs `harness` in the namespace. The shell command `server` runs there in the background, and `before` completes
+ * first.
+ */
 export function harnessAlone(args: readonly string[], cwd: string, { server = "sleep 0", before = ":" } = {}) {
   const script = `${server} >/dev/null & ${before}; "$@"; code=$?; kill $! 2>/dev/null; exit $code`;
   const [file, ...rest] = [...alone, "sh", "-c", script, "sh", process.execPath, bin, ...args];

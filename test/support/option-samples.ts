@@ -1,5 +1,6 @@
-// One ordinary use of every option of the commands that plan a run. An option that is not listed here gets its first example, or each
-// of its choices. One that has neither makes `listOptionSamples` throw, so that no new option escapes the tests that use it.
+// One ordinary use of every option of the commands that plan a run. An option that is not listed here gets its first
+// example, or each of its choices. One that has neither makes `listOptionSamples` throw, so that no new option escapes
+// the tests that use it.
 
 import { commonOptions, knownFindingsOptions } from "../../harness/commands/config/common-options.ts";
 import type { OptionTable } from "../../harness/core/config/option.ts";
@@ -21,7 +22,10 @@ const OWN_LOCK = { lock: "examples/lock/lock.ts" };
 const CALLED_LOCK = { ...OWN_LOCK, call: "withLock(name, ttlMs, work)" };
 const EXHAUSTIVE = { exhaustive: "true", depth: "1" };
 
-/** For each option: its values, and optionally the options that it requires. An empty text removes one of the test's own options. */
+/**
+ * For each option: its values, and optionally the options that it requires. An empty text removes one of the test's own
+ * options.
+ */
 const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sample]>> = {
   lock: {
     workers: [["1", "8"]],
@@ -140,7 +144,10 @@ const SAMPLES: Record<string, Record<string, [values: string[], requires?: Sampl
   },
 };
 
-/** Lists the samples of a command's own options. Those for output, known findings and the sandbox are the same for all commands, and have their own tests. */
+/**
+ * Lists the samples of a command's own options. Those for output, known findings and the sandbox are the same for all
+ * commands, and have their own tests.
+ */
 export function listOptionSamples(command: string, table: OptionTable): Sample[] {
   const own = Object.entries(table).filter(
     ([key]) => !(key in commonOptions || key in knownFindingsOptions || key in sandboxOptions),

@@ -9,7 +9,8 @@ export const DECLARED_KEYS = ["mail.example", "sms.example"].flatMap((host) => [
 ]);
 
 /**
- * Runs `harness app` on a worker in test/fixtures/jobs. `rows` has each row as `state: outcome`, without a step's number.
+ * Runs `harness app` on a worker in test/fixtures/jobs. `rows` has each row as `state: outcome`, without a step's
+ * number.
  * @param interruptAt sends SIGTERM once the progress matches this
  */
 export async function runWorkerTest(options: string[], command: string, interruptAt?: RegExp) {

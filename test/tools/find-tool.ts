@@ -2,7 +2,9 @@ import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { globSync } from "tinyglobby";
 
-/** Returns the path of a file among the installed tools. A test that needs a missing tool fails, and is never skipped. */
+/**
+ * Returns the path of a file among the installed tools. A test that needs a missing tool fails, and is never skipped.
+ */
 export function findTool(file: string): string {
   const path = fileURLToPath(new URL(`node_modules/${file}`, import.meta.url));
   if (!existsSync(path)) throw new Error(`${path} is missing. Install it with: npm run install:tools`);

@@ -4,8 +4,8 @@ import { zoo } from "./zoo.ts";
 
 export interface CrdtEntry extends RegistryEntry {
   /**
-   * `reference`: Holdfast's own CRDTs. `policy`: databases' conflict policies. `library`: npm packages. `broken`: deliberately buggy
-   * CRDTs.
+   * `reference`: Holdfast's own CRDTs. `policy`: databases' conflict policies. `library`: npm packages. `broken`:
+   * deliberately buggy CRDTs.
    */
   family: "reference" | "policy" | "library" | "broken";
   /** Whether the convergence test is expected to pass for this CRDT. */

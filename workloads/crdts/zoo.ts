@@ -1,8 +1,8 @@
 import type { OracleName } from "../../harness/contracts/crdt-adapter.ts";
 
 /**
- * Describes a deliberately broken CRDT: its module in broken/, the false assumption behind its bug, and the checks that should detect
- * it.
+ * Describes a deliberately broken CRDT: its module in broken/, the false assumption behind its bug, and the checks that
+ * should detect it.
  */
 type BrokenEntry = readonly [module: string, wrongThought: string, ...caughtBy: [OracleName, ...OracleName[]]];
 

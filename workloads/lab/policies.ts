@@ -39,8 +39,8 @@ export interface PlayedPolicies {
 const KEY = "mug";
 const REGIONS = ["fra", "cai", "iad"] as const;
 /**
- * The four writes that the two regions make while the link between them is down. The two stock decrements differ in size, so that the
- * final stock shows which one was lost.
+ * The four writes that the two regions make while the link between them is down. The two stock decrements differ in
+ * size, so that the final stock shows which one was lost.
  */
 const WRITES = [
   { region: "fra", name: "Frankfurt's price", operation: rowOperation("set", KEY, { value: 120 }) },
@@ -135,7 +135,10 @@ function mugRow(replica: Replica): MugRow {
   return { price: fields.get(KEY) ?? 0, stock: counters.get(KEY) ?? 0, tags: sets.get(KEY) ?? [] };
 }
 
-/** Builds an operation on the lesson's example product row: `set` for its price, `increment` for its stock, or `add` for its tags. */
+/**
+ * Builds an operation on the lesson's example product row: `set` for its price, `increment` for its stock, or `add` for
+ * its tags.
+ */
 function rowOperation(
   kind: "set" | "increment" | "add",
   key: string,

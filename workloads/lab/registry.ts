@@ -26,7 +26,9 @@ export const labScenes: readonly LabScene[] = [
   { id: "6", title: "One story, six policies", play: playPolicies },
 ];
 
-/** Finds the lesson's scenes by id or by group number: `5` selects `5a` to `5e`. Returns an empty list if none matches. */
+/**
+ * Finds the lesson's scenes by id or by group number: `5` selects `5a` to `5e`. Returns an empty list if none matches.
+ */
 export function findScenes(id: string): readonly LabScene[] {
   const exact = labScenes.filter((scene) => scene.id === id);
   return exact.length > 0

@@ -37,7 +37,10 @@ export function renderLab(played: Played, options: LabRenderOptions): string {
   return `${renderLabSteps(played, options).join("\n")}\n`;
 }
 
-/** Renders a scene in chunks, between which the reader can pause: the introduction, each step or table row, and the conclusion. */
+/**
+ * Renders a scene in chunks, between which the reader can pause: the introduction, each step or table row, and the
+ * conclusion.
+ */
 export function renderLabSteps(played: Played, { color, width }: LabRenderOptions): string[] {
   const colors = createColors(color);
   const usable = Math.max(30, Math.min(width, MAX_WIDTH));

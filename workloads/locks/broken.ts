@@ -15,8 +15,8 @@ import {
 } from "./support.ts";
 
 /**
- * Deliberately broken locks, grouped by kind of bug. Each proves that a check, named in registry.ts, detects its bug. The
- * single-server ones are the `set-nx` lock with some methods overridden.
+ * Deliberately broken locks, grouped by kind of bug. Each proves that a check, named in registry.ts, detects its bug.
+ * The single-server ones are the `set-nx` lock with some methods overridden.
  */
 export default {
   // Locks with bugs in their release
@@ -83,12 +83,15 @@ export default {
   }),
 
   /**
-   * Deliberate bug: stores the expiry as a timestamp, which one client's clock sets and another's evaluates, as in the old recipe in
-   * Redis's SETNX docs. The takeover is atomic here, so that clock skew is the only flaw.
+   * Deliberate bug: stores the expiry as a timestamp, which one client's clock sets and another's evaluates, as in the
+   * old recipe in Redis's SETNX docs. The takeover is atomic here, so that clock skew is the only flaw.
    */
   "broken-wall-clock": broken({
     scripts: {
-      /** A Lua compare-and-set that takes over an expired lock, unless its value has changed. ARGV: old value, new value. */
+      /**
+       * A Lua compare-and-set that takes over an expired lock, unless its value has changed. ARGV: old value, new
+       * value.
+       */
       takeOver: {
         lua: `if redis.call("get", KEYS[1]) == ARGV[1] then redis.call("set", KEYS[1], ARGV[2]) return 1 else return 0 end`,
         numberOfKeys: 1,
@@ -137,8 +140,8 @@ export default {
   }),
 
   /**
-   * Deliberate bug: release does not stop the renewal timer, which runs until it finds the key gone. If the next holder acquires
-   * first, that holder's key is renewed forever.
+   * Deliberate bug: release does not stop the renewal timer, which runs until it finds the key gone. If the next holder
+   * acquires first, that holder's key is renewed forever.
    */
   "broken-renewal-outlives-release": broken({
     capabilities: { renewal: "auto" },
@@ -205,8 +208,8 @@ return 1`,
   }),
 
   /**
-   * Deliberate bug: gets the fencing token in a separate command after acquiring. If that command is delayed beyond the lease, the
-   * next holder has the lower token.
+   * Deliberate bug: gets the fencing token in a separate command after acquiring. If that command is delayed beyond the
+   * lease, the next holder has the lower token.
    */
   "broken-fence-after-set": broken({
     capabilities: { fencing: "non-atomic" },
@@ -258,7 +261,10 @@ return 1`,
     }),
   }),
 
-  /** Deliberate bug: waiters retry only when a release is published, which never happens if the holder dies or the key expires. */
+  /**
+   * Deliberate bug: waiters retry only when a release is published, which never happens if the holder dies or the key
+   * expires.
+   */
   "broken-waits-for-release": broken({
     // Calls count as hanging after 2 s, because this lock claims to retry as soon as the key is free.
     capabilities: { budgetMs: 2_000 },
@@ -344,7 +350,8 @@ function broken<Names extends string = never>(mistake: Broken<Names>): LockModul
 }
 
 /**
- * Adds renewal to a lock: each held key is renewed every third of its TTL until it is released. The results of renewals are ignored.
+ * Adds renewal to a lock: each held key is renewed every third of its TTL until it is released. The results of renewals
+ * are ignored.
  */
 function renewed(
   setNx: Lock,

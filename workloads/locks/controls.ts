@@ -45,8 +45,8 @@ const capabilities: LockCapabilities = {
 type Ask = { ask: "acquire"; key: string } | { ask: "release"; key: string; token: string };
 
 /**
- * A known-correct lock, backed by one server process that sees when holders exit. Any finding against it is therefore a bug in
- * Holdfast's checks.
+ * A known-correct lock, backed by one server process that sees when holders exit. Any finding against it is therefore a
+ * bug in Holdfast's checks.
  */
 const mutexServer: LockModule = {
   capabilities,

@@ -2,8 +2,8 @@ import type { LockNode } from "../../harness/contracts/lock-adapter.ts";
 import { connectNode, EXTEND_IF_OWNER, isServerRefusal, RELEASE_IF_OWNER, type WithScripts } from "./support.ts";
 
 /**
- * One node's answer to a quorum lock's command. `silent` means that the node timed out. `pending` means that the other nodes decided
- * the outcome before this one answered.
+ * One node's answer to a quorum lock's command. `silent` means that the node timed out. `pending` means that the other
+ * nodes decided the outcome before this one answered.
  */
 export type Vote = { node: number } & (
   | { vote: "yes" | "no" | "pending" }
@@ -46,7 +46,8 @@ export function gatherVotes(pending: readonly Promise<Vote>[]): Promise<Vote[]> 
 }
 
 /**
- * One of Redlock's independent nodes. Each call resolves within its time limit, with `silent` if the node did not answer.
+ * One of Redlock's independent nodes. Each call resolves within its time limit, with `silent` if the node did not
+ * answer.
  */
 export interface RedlockNode {
   /** The Redis node's number, starting at 1. */
@@ -64,8 +65,8 @@ const CONNECT_LIMIT_MS = 2_000;
 const LONGEST_RECONNECT_PAUSE_MS = 1_000;
 
 /**
- * Connects to one Redlock node. Commands fail immediately while it is down, and are never resent, because a late SET would only block
- * other clients.
+ * Connects to one Redlock node. Commands fail immediately while it is down, and are never resent, because a late SET
+ * would only block other clients.
  */
 export async function connectRedlockNode(node: LockNode, index: number): Promise<RedlockNode> {
   const client = connectNode(

@@ -66,7 +66,8 @@ async function createRedlock(context: LockContext) {
     if (outcome === "yes" && leftMs > 0) {
       return { outcome: "granted", token, validUntil: Math.floor(context.clock.now() + leftMs) };
     }
-    // The acquire failed, so release on all nodes. One that timed out may still set the key, and gets the release after that SET.
+    // The acquire failed, so release on all nodes. One that timed out may still set the key, and gets the release after
+    // that SET.
     await Promise.all(nodes.map((node) => node.release(physical(key), token, limitMs(ttlMs))));
     if (outcome === "yes") {
       const error = new Error(`a majority agreed, but ${Math.ceil(-leftMs)} ms too late for a TTL of ${ttlMs} ms`);

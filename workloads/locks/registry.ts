@@ -89,7 +89,8 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-refused-by-itself",
     summary: "set-nx that retries a command when it gets no reply",
     wrongThought: "A command that got no reply was not executed",
-    // This lock's bug needs only a warning, because the key that it leaves behind expires with its TTL, like a dead holder's.
+    // This lock's bug needs only a warning, because the key that it leaves behind expires with its TTL, like a dead
+    // holder's.
     caughtBy: { scenario: "redis-stop", check: "liveness", isHarmless: true },
   },
 ];

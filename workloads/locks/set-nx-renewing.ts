@@ -64,7 +64,10 @@ interface Renewals {
    * @param askedAtMs when acquire was called. The lease lasts at least one TTL from then
    */
   begin(hold: RenewedHold, options: { askedAtMs: number; everyMs: number }): void;
-  /** Stops renewing a lock. A renewal already sent may still reach Redis, but before any later command, such as the release. */
+  /**
+   * Stops renewing a lock. A renewal already sent may still reach Redis, but before any later command, such as the
+   * release.
+   */
   end(token: string): void;
   endAll(): void;
   onLost(listener: LostListener): void;
@@ -80,8 +83,8 @@ interface Renewed extends RenewedHold {
 }
 
 /**
- * Renews held locks on a timer. It reports a lock as lost if its key has another owner, or if its lease ends before a renewal is
- * confirmed. After an error, the renewal is retried until the lease ends.
+ * Renews held locks on a timer. It reports a lock as lost if its key has another owner, or if its lease ends before a
+ * renewal is confirmed. After an error, the renewal is retried until the lease ends.
  * @param renew resolves to whether the holder still owned the key, and rejects if that is unknown
  */
 export function createRenewals({

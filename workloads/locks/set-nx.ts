@@ -73,9 +73,9 @@ export function createSetNx<Names extends string = never>(
 const fencedCapabilities: LockCapabilities = { ...capabilities, fencing: "atomic" };
 
 /**
- * Acquires a lock, and returns its fencing token, or 0 if another client holds the lock. KEYS: lock, counter. ARGV: owner token, TTL
- * in ms. A client that retries after a lost reply finds its own owner token, and gets the same fencing token again. The counter has no
- * TTL, because it must outlive every lease.
+ * Acquires a lock, and returns its fencing token, or 0 if another client holds the lock. KEYS: lock, counter. ARGV:
+ * owner token, TTL in ms. A client that retries after a lost reply finds its own owner token, and gets the same fencing
+ * token again. The counter has no TTL, because it must outlive every lease.
  */
 const ACQUIRE_FENCED = `
 local holder = redis.call("GET", KEYS[1])
@@ -93,7 +93,8 @@ const setNxFenced: LockModule = {
       acquireFenced: { lua: ACQUIRE_FENCED, numberOfKeys: 2 },
       releaseIfOwner: { lua: RELEASE_IF_OWNER, numberOfKeys: 1 },
     });
-    // The braces are a hash tag. They put the lock key and its counter in one slot, which a script on Redis Cluster requires.
+    // The braces are a hash tag. They put the lock key and its counter in one slot, which a script on Redis Cluster
+    // requires.
     const lockKey = (key: string) => `${context.keyPrefix}lock:{${key}}`;
     const counterKey = (key: string) => `${context.keyPrefix}fence:{${key}}`;
     return {
@@ -131,8 +132,8 @@ if redis.call("SET", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) then return "granted
 return "held"`;
 
 /**
- * Releases the lock, and marks a finished job as done even if its lease has expired. KEYS: lock, done marker. ARGV: token, and the
- * marker's TTL in ms, or 0 for an unfinished job.
+ * Releases the lock, and marks a finished job as done even if its lease has expired. KEYS: lock, done marker. ARGV:
+ * token, and the marker's TTL in ms, or 0 for an unfinished job.
  */
 const RELEASE_AND_MARK = `
 if tonumber(ARGV[2]) > 0 then redis.call("SET", KEYS[2], ARGV[1], "PX", ARGV[2]) end
@@ -140,12 +141,12 @@ if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) 
 return 0`;
 
 /**
- * A `set-nx` lock that remembers finished jobs. A release with `done` atomically frees the lock and sets a done marker. For
- * `horizonMs`, every acquire of the key is then refused with the reason `done`. So a redelivery after the release is refused, whether
- * the job was acknowledged before or after the release.
+ * A `set-nx` lock that remembers finished jobs. A release with `done` atomically frees the lock and sets a done marker.
+ * For `horizonMs`, every acquire of the key is then refused with the reason `done`. So a redelivery after the release
+ * is refused, whether the job was acknowledged before or after the release.
  *
- * Only the release sets the marker. A holder that dies, or never learns that its acknowledgement arrived, leaves none. Each job needs
- * its own key.
+ * Only the release sets the marker. A holder that dies, or never learns that its acknowledgement arrived, leaves none.
+ * Each job needs its own key.
  */
 const setNxDoneMarker: LockModule = {
   capabilities: doneMarkerCapabilities,

@@ -39,8 +39,8 @@ export function connectSingle<Names extends string>(
 }
 
 /**
- * Connects an ioredis client. Unless the context overrides them, ioredis's defaults apply: commands are resent after a reconnect, and
- * never time out. Connection errors reach the caller as failed commands.
+ * Connects an ioredis client. Unless the context overrides them, ioredis's defaults apply: commands are resent after a
+ * reconnect, and never time out. Connection errors reach the caller as failed commands.
  */
 export function connectNode(
   node: LockNode,
@@ -100,7 +100,10 @@ export function acquireError(error: unknown): { outcome: "failed" | "indetermina
   return { outcome: isServerRefusal(error) ? "failed" : "indeterminate", error };
 }
 
-/** The outcome of a release or extend that threw: `failed` if Redis rejected the command, or `unknown` if it may have run. */
+/**
+ * The outcome of a release or extend that threw: `failed` if Redis rejected the command, or `unknown` if it may have
+ * run.
+ */
 export function updateError(error: unknown): { outcome: "failed" | "unknown"; error: unknown } {
   return { outcome: isServerRefusal(error) ? "failed" : "unknown", error };
 }
@@ -108,7 +111,10 @@ export function updateError(error: unknown): { outcome: "failed" | "unknown"; er
 /** A duration in whole milliseconds, as an option of a lock. */
 export const milliseconds = z.coerce.number().int().positive();
 
-/** Caches parsed lock options. A simulation creates thousands of locks with the same options, and parsing would dominate that time. */
+/**
+ * Caches parsed lock options. A simulation creates thousands of locks with the same options, and parsing would dominate
+ * that time.
+ */
 const optionsRead = new Map<string, unknown>();
 
 /**
@@ -135,8 +141,8 @@ export function readOptions<Shape extends z.ZodRawShape>(
 }
 
 /**
- * Returns how often a library should retry an acquire: the `retries` option if set, else `libraryDefault` if the lock may wait, else
- * 0.
+ * Returns how often a library should retry an acquire: the `retries` option if set, else `libraryDefault` if the lock
+ * may wait, else 0.
  */
 export function readRetries(lock: string, { options, mayWait }: LockContext, libraryDefault = 0): number {
   const { retries } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);

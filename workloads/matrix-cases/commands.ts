@@ -104,11 +104,12 @@ export const delayedDelete: Scenario = {
 };
 
 /**
- * Builds a lock scenario in which a release's DEL arrives after another worker has acquired the lock. Unlike in the scenario
- * `delayed-delete`, each step waits for the previous one, and releases by Lua script are not delayed.
+ * Builds a lock scenario in which a release's DEL arrives after another worker has acquired the lock. Unlike in the
+ * scenario `delayed-delete`, each step waits for the previous one, and releases by Lua script are not delayed.
  */
 function lateDelete(name: string, summary: string, atRelease?: { fault: string; reach: ReachCondition }): Scenario {
-  // Pause worker 2 so that worker 1 acquires first, and delay worker 1's DEL. Later jobs make sure that worker 2 then gets the key.
+  // Pause worker 2 so that worker 1 acquires first, and delay worker 1's DEL. Later jobs make sure that worker 2 then
+  // gets the key.
   const faults =
     "worker-stop(target=worker:2, at=0ms, for=1s), delay-request(command='DEL|UNLINK', target=client:1, for=1s)";
   return {

@@ -1,5 +1,5 @@
-// Scenarios that break Redis connections during an acquire, while a lock is held, and during a release. They are for locks that cannot
-// run in virtual time.
+// Scenarios that break Redis connections during an acquire, while a lock is held, and during a release. They are for
+// locks that cannot run in virtual time.
 import {
   LONGEST_OUTAGE_MS,
   type ReachCondition,
@@ -16,22 +16,22 @@ interface Durations {
 }
 
 /**
- * The timing for a short fault, which hits the first renewal. The job outlasts the TTL, so a lock that stops renewing after the fault
- * loses its key.
+ * The timing for a short fault, which hits the first renewal. The job outlasts the TTL, so a lock that stops renewing
+ * after the fault loses its key.
  */
 const BRIEF: Durations = { faultMs: 1_500, ttlMs: 3_000, holdMs: 3_700 };
 
 /**
- * The timing for a long fault, which outlasts client timeouts and retries of up to 10 s, but ends before the first holder's lease
- * does.
+ * The timing for a long fault, which outlasts client timeouts and retries of up to 10 s, but ends before the first
+ * holder's lease does.
  */
 const LONG: Durations = { faultMs: 11_000, ttlMs: 13_000, holdMs: 11_500 };
 
 const RIVALS_EVERY_MS = 400;
 
 /**
- * A call whose reply was lost may wait for its client's read timeout, which is 60 s by default in PHP. Timers in another language cannot be
- * observed, so a shorter wait does not prove that the call hangs.
+ * A call whose reply was lost may wait for its client's read timeout, which is 60 s by default in PHP. Timers in
+ * another language cannot be observed, so a shorter wait does not prove that the call hangs.
  */
 const CLIENT_READ_TIMEOUT_MS = 60_000;
 
@@ -87,8 +87,9 @@ const hitContestedAcquire = (fault: string): ReachCondition => ({
 });
 
 /**
- * Tests that a lock's client reconnects after an outage. It uses one worker, because a healthy second one would hide the failure. The
- * second job is redelivered until the unreleased key expires, so a correct lock finishes after one TTL.
+ * Tests that a lock's client reconnects after an outage. It uses one worker, because a healthy second one would hide
+ * the failure. The second job is redelivered until the unreleased key expires, so a correct lock finishes after one
+ * TTL.
  */
 const recovery: Scenario = {
   name: "recovery-after-outage",
@@ -115,8 +116,8 @@ const needsAutoRenewal = ({ capabilities }: ScenarioLock): string | undefined =>
   capabilities.renewal === "auto" ? undefined : "the lock is not renewed";
 
 /**
- * Tests that renewal works again after an outage, which may have killed the process's renewal thread. Only a later job in the same
- * process distinguishes that from a long backoff.
+ * Tests that renewal works again after an outage, which may have killed the process's renewal thread. Only a later job
+ * in the same process distinguishes that from a long backoff.
  */
 const renewalAfterOutage: Scenario = {
   name: "renewal-after-outage",
@@ -179,9 +180,9 @@ const renewalAfterTakeover: Scenario = {
 };
 
 /**
- * Builds a lock scenario whose outage outlasts the Redis client's retries, so that the lock must handle a connection error. The first
- * job reveals the lock's Redis key. The second job acquires during the outage, and the outage ends once that job has been refused, has
- * failed or has run.
+ * Builds a lock scenario whose outage outlasts the Redis client's retries, so that the lock must handle a connection
+ * error. The first job reveals the lock's Redis key. The second job acquires during the outage, and the outage ends
+ * once that job has been refused, has failed or has run.
  */
 const untilClientGivesUp = (name: string, outage: string, fault: string, target: string): Scenario => ({
   name,
@@ -207,10 +208,16 @@ const untilClientGivesUp = (name: string, outage: string, fault: string, target:
   reach: [faultHitCall(fault, "acquire")],
 });
 
-/** A fault filter that matches every command with a key. Connection handshakes are unaffected, so retries reach the fault too. */
+/**
+ * A fault filter that matches every command with a key. Connection handshakes are unaffected, so retries reach the
+ * fault too.
+ */
 const LOCK_COMMANDS = "key='*'";
 
-/** The lock scenarios that break connections. The long ones come first, so that the short ones can run during their waits. */
+/**
+ * The lock scenarios that break connections. The long ones come first, so that the short ones can run during their
+ * waits.
+ */
 export const connectionTrials: readonly Scenario[] = [
   untilClientGivesUp("long-silence", "Redis does not answer", "partition", "a=client:1, b=node:1"),
   untilClientGivesUp("long-outage", "Redis refuses connections", "refuse", "target=client:1"),
@@ -222,8 +229,8 @@ export const connectionTrials: readonly Scenario[] = [
     "pause-between",
     LOCK_COMMANDS,
   ),
-  // Use the fault `reset-handshake` instead of `reset`. `reset` would read the trigger's `after` as its own parameter, and let each
-  // new connection work for that long.
+  // Use the fault `reset-handshake` instead of `reset`. `reset` would read the trigger's `after` as its own parameter,
+  // and let each new connection work for that long.
   connectionTrial(
     "connection-reset",
     "Connections are reset before commands reach Redis",

@@ -1,5 +1,5 @@
-// Scenarios that race two jobs within one process, for locks that cannot run in virtual time. The proxy only delays one reply, which
-// widens a race window that normally lasts microseconds.
+// Scenarios that race two jobs within one process, for locks that cannot run in virtual time. The proxy only delays one
+// reply, which widens a race window that normally lasts microseconds.
 import type { ReachCondition, Scenario, ScenarioJob } from "../../harness/contracts/scenario.ts";
 import { callsOf, windowsOf } from "./reach.ts";
 
@@ -7,21 +7,21 @@ type Operation = "acquire" | "release";
 
 const TTL_MS = 3_000;
 /**
- * The scenario repeats its race once per step, and step n delays the reply to the nth command of the acquire or release. Three steps
- * cover the longest case, a release with WATCH, GET and a transaction.
+ * The scenario repeats its race once per step, and step n delays the reply to the nth command of the acquire or
+ * release. Three steps cover the longest case, a release with WATCH, GET and a transaction.
  */
 const STEPS = [1, 2, 3];
 const STEP_MS = 2_500;
 /**
- * The window in which the proxy withholds a reply, relative to the start of each step. The first job's acquire or release starts in
- * this window. The second job keeps running until after the window has ended.
+ * The window in which the proxy withholds a reply, relative to the start of each step. The first job's acquire or
+ * release starts in this window. The second job keeps running until after the window has ended.
  */
 const HOLD = { atMs: 400, forMs: 750 };
 const FIRST_JOB = { acquire: { atMs: 550, forMs: 50 }, release: { atMs: 0, forMs: 550 } };
 const SECOND_JOB = { atMs: 850, forMs: 700 };
 /**
- * Two jobs that check the lock after each race. The first must be refused if SECOND_JOB holds the lock. The second shows whether the
- * race left a key behind in Redis.
+ * Two jobs that check the lock after each race. The first must be refused if SECOND_JOB holds the lock. The second
+ * shows whether the race left a key behind in Redis.
  */
 const LATER_JOBS = [
   { atMs: 1_350, forMs: 20 },

@@ -14,7 +14,10 @@ import {
 } from "./reach.ts";
 import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, takeoverWaitMs, worker1First } from "./timing.ts";
 
-/** Martin Kleppmann's example from "How to do distributed locking": a worker is paused between acquiring a lock and writing. */
+/**
+ * Martin Kleppmann's example from "How to do distributed locking": a worker is paused between acquiring a lock and
+ * writing.
+ */
 export const pauseAfterGrant: Scenario = {
   name: "pause-after-grant",
   summary: "A worker gets a lock with a TTL of 1 s, is paused 50 ms later for 1.6 s, and then writes",
@@ -32,8 +35,8 @@ export const pauseAfterGrant: Scenario = {
 };
 
 /**
- * From antirez's reply to Kleppmann's Redlock critique: a pause that occurs before the lock checks the elapsed time must make the
- * acquire fail.
+ * From antirez's reply to Kleppmann's Redlock critique: a pause that occurs before the lock checks the elapsed time
+ * must make the acquire fail.
  */
 export const pauseBeforeCheck: Scenario = {
   name: "pause-before-check",
@@ -119,8 +122,8 @@ export const overrunRelease: Scenario = {
         { key: "k1", atMs: 0, forMs: 1_500 },
         { key: "k1", atMs: 1_150, forMs: 900 },
         { key: "k1", atMs: 1_750, forMs: 100 },
-        // Send enough short jobs that one reaches the first job's worker. They test that this worker can acquire the lock again after
-        // releasing an expired one.
+        // Send enough short jobs that one reaches the first job's worker. They test that this worker can acquire the
+        // lock again after releasing an expired one.
         ...Array.from({ length: 8 }, (_, index) => ({ key: "k1", atMs: 2_150 + index * 70, forMs: 10 })),
       ],
     },
@@ -179,8 +182,9 @@ export const blockedLoop: Scenario = {
 const SHORT_LEASE_KEYS = 4;
 
 /**
- * The jobs of the scenario `short-lease`. Four jobs start concurrently, one on each worker and key. Two more jobs request each key
- * after its lease has expired. They are long, so that one of them still holds the key when the paused worker resumes.
+ * The jobs of the scenario `short-lease`. Four jobs start concurrently, one on each worker and key. Two more jobs
+ * request each key after its lease has expired. They are long, so that one of them still holds the key when the paused
+ * worker resumes.
  */
 const shortLeaseJobs: readonly ScenarioJob[] = Array.from(
   { length: SHORT_LEASE_KEYS },
@@ -212,8 +216,8 @@ export const shortLease: Scenario = {
     ...quick,
     workers: 4,
     ttlMs: 1_000,
-    // Renew every 400 ms, so that the 300 ms jobs normally end before a renewal. Only the paused worker then renews, when it resumes,
-    // and it must not extend the next holder's lock.
+    // Renew every 400 ms, so that the 300 ms jobs normally end before a renewal. Only the paused worker then renews,
+    // when it resumes, and it must not extend the next holder's lock.
     renewEveryMs: 400,
     load: { jobs: shortLeaseJobs },
     faults: [

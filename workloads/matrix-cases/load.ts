@@ -3,7 +3,10 @@ import { needsOwnAcquire } from "./needs.ts";
 import { callsOf, eventsOf, faultDuringAcquire, faultHappened, faultWithinHold, holdWindowsOf } from "./reach.ts";
 import { ACQUIRE, quick, steadyJobs } from "./timing.ts";
 
-/** The clock skew fault for a scenario. Locks in other languages, whose clocks cannot be shifted, run the scenario without it. */
+/**
+ * The clock skew fault for a scenario. Locks in other languages, whose clocks cannot be shifted, run the scenario
+ * without it.
+ */
 const wrongClock = ({ isBridged }: ScenarioLock): string[] =>
   isBridged ? [] : ["worker-clock(target=worker:3, offset=+60s)"];
 
@@ -19,7 +22,8 @@ export const article: Scenario = {
     visibilityMs: 2_000,
     queueOn: "lock",
     load: { perMinute: 1_200, time: { kind: "lognormal", p50Ms: 650, p99Ms: 4_000, maxMs: 3_000 } },
-    // The scenario's version of the default faults. The worker's pause follows Redis's, and outlasts the queue's visibility timeout.
+    // The scenario's version of the default faults. The worker's pause follows Redis's, and outlasts the queue's
+    // visibility timeout.
     faults: [
       "jitter(base=0.2ms, p99=1.5ms)",
       "redis-pause(at=600ms, for=2s)",

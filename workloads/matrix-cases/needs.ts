@@ -3,7 +3,10 @@ import type { ScenarioLock } from "../../harness/contracts/scenario.ts";
 /** Gives the reason why a scenario does not apply to a lock, or undefined if it does. */
 type Need = (lock: ScenarioLock) => string | undefined;
 
-/** Limits a scenario to self-renewing locks. Callback-style locks qualify too, because they may renew without declaring it. */
+/**
+ * Limits a scenario to self-renewing locks. Callback-style locks qualify too, because they may renew without declaring
+ * it.
+ */
 export const needsRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" || capabilities.tellsLoss === false
     ? undefined
@@ -45,7 +48,9 @@ export const needsSentinel: Need = ({ capabilities }) =>
 export const needsRedis: Need = ({ capabilities }) =>
   capabilities.usesRedis === false ? "this test disrupts Redis commands, and this lock sends none" : undefined;
 
-/** Excludes a queue's built-in job lock from scenarios in which jobs compete for a key, because it has one key per job. */
+/**
+ * Excludes a queue's built-in job lock from scenarios in which jobs compete for a key, because it has one key per job.
+ */
 export const needsOwnAcquire: Need = ({ queue }) =>
   queue === undefined ? undefined : "this is the queue's built-in job lock, which other jobs cannot request";
 

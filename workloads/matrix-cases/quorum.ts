@@ -5,7 +5,10 @@ import { jobsOfOneKey, quick, steadyJobs } from "./timing.ts";
 
 const TTL_MS = 500;
 
-/** Builds a scenario in which some of five nodes accept data but never answer. A client without a timeout waits for them forever. */
+/**
+ * Builds a scenario in which some of five nodes accept data but never answer. A client without a timeout waits for them
+ * forever.
+ */
 function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
   const limit = commandTimeoutMs === undefined ? "" : `, with a command timeout of ${commandTimeoutMs} ms`;
   return {
@@ -50,8 +53,9 @@ interface SplitView {
 }
 
 /**
- * Builds a scenario in which two clients reach different majorities of five nodes. The first client reaches nodes 1 to 3, and the
- * second reaches nodes 3 to 5. Only node 3 can refuse the second client, so if it loses the key, both clients get the lock.
+ * Builds a scenario in which two clients reach different majorities of five nodes. The first client reaches nodes 1 to
+ * 3, and the second reaches nodes 3 to 5. Only node 3 can refuse the second client, so if it loses the key, both
+ * clients get the lock.
  */
 function splitView({ name, summary, correctLock, fault, faultName }: SplitView): Scenario {
   return {

@@ -4,10 +4,13 @@ import type { FaultDetail, HistoryEvent } from "../../harness/contracts/history.
 import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
-// Reach conditions check that the situation that a scenario is meant to test actually occurred in a run. If it did not, the run says
-// nothing about the lock. The shared conditions come first, and then the helpers that read the history.
+// Reach conditions check that the situation that a scenario is meant to test actually occurred in a run. If it did not,
+// the run says nothing about the lock. The shared conditions come first, and then the helpers that read the history.
 
-/** Requires that the named fault began while a lock was held. If the fault targets a worker, that worker must be the holder. */
+/**
+ * Requires that the named fault began while a lock was held. If the fault targets a worker, that worker must be the
+ * holder.
+ */
 export function faultWithinHold(fault: string): ReachCondition {
   return {
     name: `${fault} began while a lock was held`,
@@ -44,14 +47,14 @@ export const faultHitCall = (fault: string, operation: "acquire" | "release"): R
 });
 
 /**
- * A lock call that outlasts an outage counts as hit only if it overlapped the outage this long. Otherwise it may not have sent
- * anything yet.
+ * A lock call that outlasts an outage counts as hit only if it overlapped the outage this long. Otherwise it may not
+ * have sent anything yet.
  */
 const MIN_WAIT_IN_OUTAGE_MS = 500;
 
 /**
- * Whether a fault affected a lock call. For command faults, the proxy records the hits. It cannot see refused connections, so for an
- * outage this checks whether the call ran or waited during that outage.
+ * Whether a fault affected a lock call. For command faults, the proxy records the hits. It cannot see refused
+ * connections, so for an outage this checks whether the call ran or waited during that outage.
  */
 export function wasHit(call: Window, fault: FaultWindow): boolean {
   if (fault.hits) {
@@ -99,8 +102,8 @@ export const othersAskedTooLate: ReachCondition = {
 };
 
 /**
- * Requires that a held lock was contested after the fault began, since earlier requests do not test the fault. It is also met if the
- * holder was told that it lost the lock.
+ * Requires that a held lock was contested after the fault began, since earlier requests do not test the fault. It is
+ * also met if the holder was told that it lost the lock.
  */
 export const othersAskedAfter = (fault: string): ReachCondition => ({
   name: `another job requested a held key after ${fault} began`,
@@ -122,8 +125,8 @@ function wasContested(round: ArmRound, hold: HoldWindow, fromNs: number): boolea
 }
 
 /**
- * Whether another worker held the same key at `atNs`. That worker must have acquired it after `own` began, and must be alive and
- * within its TTL.
+ * Whether another worker held the same key at `atNs`. That worker must have acquired it after `own` began, and must be
+ * alive and within its TTL.
  */
 export const isHeldByRival = (holds: readonly HoldWindow[], own: HoldWindow, atNs: number, ttlMs: number): boolean =>
   holds.some(
@@ -171,12 +174,13 @@ interface Window {
 type FaultWindow = Window & Pick<FaultDetail, "hits">;
 
 /**
- * Returns the periods in which the named fault was active. An instantaneous fault has zero length, and an unhealed one lasts to the
- * end.
+ * Returns the periods in which the named fault was active. An instantaneous fault has zero length, and an unhealed one
+ * lasts to the end.
  */
 export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // Lasting faults are healed when the round ends. If the round got that far, a fault without a heal event was instantaneous.
+  // Lasting faults are healed when the round ends. If the round got that far, a fault without a heal event was
+  // instantaneous.
   const healed = events.some(({ op, outcome }) => op === "round" && outcome === "healed");
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, detail, error, atNs } of events) {
@@ -197,8 +201,8 @@ export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
 }
 
 /**
- * The period in which a worker believes that it holds a lock: from the acquire until the worker releases it, learns that it is lost,
- * or exits.
+ * The period in which a worker believes that it holds a lock: from the acquire until the worker releases it, learns
+ * that it is lost, or exits.
  */
 interface HoldWindow extends Window {
   worker: number;
@@ -214,8 +218,8 @@ export function holdWindowsOf({ events }: ArmRound): HoldWindow[] {
   const asked = new Map<string, number>();
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, phase, execution = "", worker, key = "", token, outcome, atNs } of events) {
-    // Add 1 ns, because in virtual time the kill and the exit have the same timestamp, and the kill must count as while the lock was
-    // held.
+    // Add 1 ns, because in virtual time the kill and the exit have the same timestamp, and the kill must count as while
+    // the lock was held.
     if (op === "worker" && (outcome === "killed" || outcome === "crashed"))
       for (const hold of holds) if (hold.worker === worker) hold.endNs = Math.min(hold.endNs, atNs + 1);
     if (op === "acquire" && phase === "invoke") asked.set(execution, atNs);

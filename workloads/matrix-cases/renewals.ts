@@ -32,7 +32,8 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
       {
         name: "the fault hit a renewal",
         usualReason: "It hits 30% of the renewals at random, so try another --seed.",
-        // Requires that the fault hit a command while the lock was held. A history that does not record `hits` is accepted.
+        // Requires that the fault hit a command while the lock was held. A history that does not record `hits` is
+        // accepted.
         reached: (round) =>
           withinHold(round, faultName).some(
             ({ window: { hits }, hold }) => hits?.some(({ atNs }) => atNs < hold.endNs) ?? true,
@@ -84,8 +85,8 @@ export const slowNetwork: Scenario = {
 };
 
 /**
- * The number of acquire and release cycles, and how many run concurrently. Five-node locks get fewer, because they send five times as
- * many commands.
+ * The number of acquire and release cycles, and how many run concurrently. Five-node locks get fewer, because they send
+ * five times as many commands.
  */
 const onOneServer = { cycles: 2_000, inFlight: 100 };
 const onSeveral = { cycles: 600, inFlight: 25 };

@@ -18,8 +18,9 @@ import { jobsOfOneKey, quick, steadyJobs, worker1First } from "./timing.ts";
 const LAG_MS = 600;
 
 /**
- * Requires that the lock contacted the new primary after a Sentinel failover, without which the scenario tests nothing. Locks that do
- * not use Redis always qualify. If the command trace does not show the key, a successful acquire is enough.
+ * Requires that the lock contacted the new primary after a Sentinel failover, without which the scenario tests nothing.
+ * Locks that do not use Redis always qualify. If the command trace does not show the key, a successful acquire is
+ * enough.
  */
 const promotedWasAsked: ReachCondition = {
   name: "a lock was requested from the primary that the sentinels promoted",

@@ -4,15 +4,15 @@ import type { ScenarioJob, ScenarioLock, ScenarioPlan } from "../../harness/cont
 export const quick = { visibilityMs: 100, claimIntervalMs: 30 } as const satisfies Partial<ScenarioPlan>;
 
 /**
- * Returns a latency fault that delays the other workers' requests by 150 ms, so that worker 1 acquires first. A scenario can then
- * target worker 1 as the holder.
+ * Returns a latency fault that delays the other workers' requests by 150 ms, so that worker 1 acquires first. A
+ * scenario can then target worker 1 as the holder.
  */
 export const worker1First = (others: number, forTime = "600ms", at?: string): string =>
   `latency(base=150ms, direction=requests, target=client:2${others > 1 ? `..${others + 1}` : ""}, for=${forTime}${at ? `, at=${at}` : ""})`;
 
 /**
- * Returns faults that let worker 1 acquire before worker 2, and the earliest job start. The proxy cannot delay a lock that does not
- * use Redis, so in that case worker 2 is paused instead.
+ * Returns faults that let worker 1 acquire before worker 2, and the earliest job start. The proxy cannot delay a lock
+ * that does not use Redis, so in that case worker 2 is paused instead.
  */
 function worker1FirstOfTwo({ capabilities }: ScenarioLock): { faults: string; fromMs: number } {
   return capabilities.usesRedis === false
@@ -20,7 +20,9 @@ function worker1FirstOfTwo({ capabilities }: ScenarioLock): { faults: string; fr
     : { faults: worker1First(1), fromMs: 0 };
 }
 
-/** Builds a scenario plan in which two workers each get one job with the same key, and worker 1 acquires the lock first. */
+/**
+ * Builds a scenario plan in which two workers each get one job with the same key, and worker 1 acquires the lock first.
+ */
 export function firstHolderOfTwo(
   lock: ScenarioLock,
   { ttlMs, forMs, faults, roundMs }: { ttlMs: number; forMs: number; faults: string; roundMs: number },
@@ -49,8 +51,8 @@ export function steadyJobs(times: { everyMs: number; untilMs: number; forMs: num
   return jobs;
 }
 
-// Fault filters for the commands of each lock operation. The proxy cannot tell a renewal from a release if both use EVAL, so scenarios
-// distinguish them by timing.
+// Fault filters for the commands of each lock operation. The proxy cannot tell a renewal from a release if both use
+// EVAL, so scenarios distinguish them by timing.
 
 export const ACQUIRE = "SET|SETNX|EVAL";
 export const RENEW = "EVAL|PEXPIRE|SET";
@@ -59,8 +61,8 @@ export const MINT = "INCR|HINCRBY|EVAL";
 export const DELETE = "DEL|UNLINK|EVAL";
 
 /**
- * How long a fault waits for another worker to take over a key. A lock may ignore the requested TTL and use a longer one. The
- * virtual-time search covers that case cheaply, so only locks that cannot be simulated need the long wait.
+ * How long a fault waits for another worker to take over a key. A lock may ignore the requested TTL and use a longer
+ * one. The virtual-time search covers that case cheaply, so only locks that cannot be simulated need the long wait.
  */
 export const takeoverWaitMs = (lock: ScenarioLock): number => (isSearched(lock) ? 3_000 : 65_000);
 

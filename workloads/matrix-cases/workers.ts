@@ -14,8 +14,8 @@ export const killHolder: Scenario = {
       const faults = "worker-kill(on=grant, target=worker:1)";
       return firstHolderOfTwo(lock, { ttlMs: 1_000, forMs: 300, roundMs: 2_000, faults });
     }
-    // Kill the holder after it has renewed, because a faulty renewal may remove the TTL. The job is shorter than the lease, in case
-    // the lock does not renew.
+    // Kill the holder after it has renewed, because a faulty renewal may remove the TTL. The job is shorter than the
+    // lease, in case the lock does not renew.
     const faults = "worker-kill(on=grant, after=1.1s, target=worker:1)";
     return { ...firstHolderOfTwo(lock, { ttlMs: 2_000, forMs: 1_500, roundMs: 3_000, faults }), renewEveryMs: 500 };
   },
@@ -33,8 +33,8 @@ export const killBetween: Scenario = {
     ttlMs: 800,
     load: {
       jobs: [
-        // A warm-up job loads the lock's Lua scripts. Otherwise the targeted command would fail with NOSCRIPT instead of taking the
-        // key.
+        // A warm-up job loads the lock's Lua scripts. Otherwise the targeted command would fail with NOSCRIPT instead
+        // of taking the key.
         { key: "k0", atMs: 0, forMs: 10 },
         ...jobsOfOneKey([
           { atMs: 500, forMs: 100 },

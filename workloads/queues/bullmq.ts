@@ -51,9 +51,9 @@ const bullmqChanges: readonly ChangedDefault[] = [
 ];
 
 /**
- * The queue adapter for BullMQ 6 with its own Workers. A Worker locks a job while the processor runs, renews that lock, and redelivers
- * stalled jobs. A job is acknowledged only when its processor returns, so never while the lock under test is held. If the handler does
- * not acknowledge a job, the processor postpones it by the visibility timeout.
+ * The queue adapter for BullMQ 6 with its own Workers. A Worker locks a job while the processor runs, renews that lock,
+ * and redelivers stalled jobs. A job is acknowledged only when its processor returns, so never while the lock under
+ * test is held. If the handler does not acknowledge a job, the processor postpones it by the visibility timeout.
  */
 const bullmq: QueueModule = {
   createConsumer: createWorker,
@@ -80,7 +80,8 @@ function createWorker(context: QueueContext): QueueConsumer {
   forwardEvents(worker, onEvent);
 
   async function process(job: BullmqJob, token = ""): Promise<void> {
-    // A fetch that was in flight when the worker paused can still return a job. Postpone such a job, like any unacknowledged one.
+    // A fetch that was in flight when the worker paused can still return a job. Postpone such a job, like any
+    // unacknowledged one.
     if (taking && (await deliver(job, token))) return;
     await postpone(job, token, context);
     throw new DelayedError();
@@ -148,9 +149,10 @@ function completionOf(job: BullmqJob): Promise<void> {
 }
 
 /**
- * The queue adapter for BullMQ 6 with manual processing, as BullMQ's guide describes: `getNextJob`, then `moveToCompleted`. A job can
- * therefore be acknowledged while the lock under test is held. BullMQ does not renew the job locks in this mode, so the adapter renews
- * them every half lock duration. Like the guide's example, it never gives up on a job that stalls repeatedly.
+ * The queue adapter for BullMQ 6 with manual processing, as BullMQ's guide describes: `getNextJob`, then
+ * `moveToCompleted`. A job can therefore be acknowledged while the lock under test is held. BullMQ does not renew the
+ * job locks in this mode, so the adapter renews them every half lock duration. Like the guide's example, it never gives
+ * up on a job that stalls repeatedly.
  */
 const bullmqManual: QueueModule = {
   createConsumer: createManualConsumer,
@@ -300,8 +302,8 @@ export function bullmqSettings({ visibilityMs, options = {} }: Pick<QueueContext
 }
 
 /**
- * Schedules a job's redelivery without failing it. Failures would use up the job's attempts, perhaps before a dead worker's lock has
- * expired.
+ * Schedules a job's redelivery without failing it. Failures would use up the job's attempts, perhaps before a dead
+ * worker's lock has expired.
  */
 const postpone = (job: BullmqJob, token: string, { visibilityMs }: QueueContext): Promise<void> =>
   job.moveToDelayed(Date.now() + visibilityMs, token);
@@ -323,8 +325,8 @@ function toDelivery(
 }
 
 /**
- * Converts BullMQ's refusal to update a job (no lock, wrong token, job not active) into a DELIVERY_GONE error. Refusals are recognized
- * by their numeric code, and other errors are returned unchanged.
+ * Converts BullMQ's refusal to update a job (no lock, wrong token, job not active) into a DELIVERY_GONE error. Refusals
+ * are recognized by their numeric code, and other errors are returned unchanged.
  */
 function goneOr(error: unknown): unknown {
   if (!(error instanceof Error) || typeof (error as { code?: unknown }).code !== "number") return error;
@@ -347,7 +349,10 @@ function forwardEvents(worker: BullmqWorker, onEvent: QueueContext["onEvent"]): 
   worker.on("error", ({ message }) => emit({ event: "error", message }));
 }
 
-/** Creates a BullMQ producer. Holdfast's job name is used as the BullMQ job id, so that BullMQ's events identify the job. */
+/**
+ * Creates a BullMQ producer. Holdfast's job name is used as the BullMQ job id, so that BullMQ's events identify the
+ * job.
+ */
 function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext): QueueProducer {
   const { Queue } = loadBullmq();
   const queue = new Queue(QUEUE_NAME, { connection: ioredisOptions(node), prefix: bullmqPrefix(keyPrefix) });

@@ -12,8 +12,8 @@ import type {
 
 const GROUP = "workers";
 /**
- * The timeout of a blocking XREADGROUP. Redis serves the longest-waiting reader first, so frequent timeouts would randomize which
- * worker gets the next job.
+ * The timeout of a blocking XREADGROUP. Redis serves the longest-waiting reader first, so frequent timeouts would
+ * randomize which worker gets the next job.
  */
 const BLOCK_MS = 30_000;
 /** A producer warms up its connection by sending `WARM_UP_TURNS` batches of `WARM_UP_JOBS` dummy jobs. */
@@ -22,7 +22,8 @@ const WARM_UP_JOBS = 10;
 
 /**
  * Claims the messages whose visibility timeout has passed. It also returns their delivery counts, which XAUTOCLAIM does
- * not. Both steps are in one script, so that no other worker claims in between. The first result is the cursor of the scan.
+ * not. Both steps are in one script, so that no other worker claims in between. The first result is the cursor of the
+ * scan.
  */
 const CLAIM = `
 local claimed = redis.call("XAUTOCLAIM", KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[5], "COUNT", ARGV[4])
@@ -38,7 +39,10 @@ return {claimed[1], messages}`;
 /** The cursor at which a scan of the pending messages begins, and which XAUTOCLAIM returns once it is complete. */
 const START_OF_SCAN = "0-0";
 
-/** Undoes a delivery, unless another worker has claimed the message since. The next worker that looks for overdue messages gets it. */
+/**
+ * Undoes a delivery, unless another worker has claimed the message since. The next worker that looks for overdue
+ * messages gets it.
+ */
 const GIVE_BACK = `
 local pending = redis.call("XPENDING", KEYS[1], ARGV[1], ARGV[4], ARGV[4], 1, ARGV[2])[1]
 if pending then redis.call("XCLAIM", KEYS[1], ARGV[1], ARGV[2], 0, ARGV[4], "IDLE", ARGV[3], "RETRYCOUNT", pending[4] - 1) end`;
@@ -80,8 +84,8 @@ function createConsumer(context: QueueContext): QueueConsumer {
   let loop: Promise<void> = Promise.resolve();
 
   function begin(handler: DeliveryHandler, [id, fields, deliveries = 1]: Message): void {
-    // Return the message if there is no capacity. XREADGROUP and XAUTOCLAIM run concurrently, and may both fetch for the last free
-    // slot.
+    // Return the message if there is no capacity. XREADGROUP and XAUTOCLAIM run concurrently, and may both fetch for
+    // the last free slot.
     if (running >= context.concurrency) {
       // Errors can be ignored, because the message is redelivered after its visibility timeout anyway.
       client.giveBack(stream, GROUP, context.consumer, context.visibilityMs, id).catch(() => {});
@@ -130,7 +134,10 @@ function createConsumer(context: QueueContext): QueueConsumer {
     }
   }
 
-  /** XAUTOCLAIM scans only ten pending messages for each one that it may claim, so a nearly full worker needs several calls. */
+  /**
+   * XAUTOCLAIM scans only ten pending messages for each one that it may claim, so a nearly full worker needs several
+   * calls.
+   */
   async function claimOverdue(handler: DeliveryHandler, cursor = START_OF_SCAN): Promise<void> {
     const free = context.concurrency - running;
     if (free <= 0) return;
@@ -146,7 +153,10 @@ function createConsumer(context: QueueContext): QueueConsumer {
     }, context.claimIntervalMs);
   }
 
-  /** Disconnects the stream reader, at most once. Disconnecting a closed connection would leave a 2 s ioredis timer running. */
+  /**
+   * Disconnects the stream reader, at most once. Disconnecting a closed connection would leave a 2 s ioredis timer
+   * running.
+   */
   function endReader(): void {
     if (reading) reader.disconnect();
     reading = false;
@@ -183,7 +193,8 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
   }
 
   /**
-   * Sends dummy jobs to a separate stream first, because a Redis client's first commands are slow and would delay real jobs.
+   * Sends dummy jobs to a separate stream first, because a Redis client's first commands are slow and would delay real
+   * jobs.
    */
   async function warmUp(): Promise<void> {
     const elsewhere = `${stream}:warm-up`;
@@ -220,7 +231,8 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
       xdel = 0,
       xlen = 0,
     }) {
-      // Derive the number of the queue's Lua script calls: each of its three scripts runs one command that the others do not.
+      // Derive the number of the queue's Lua script calls: each of its three scripts runs one command that the others
+      // do not.
       const scripts = xautoclaim + xclaim + xack;
       return 2 * scripts + xadd + xreadgroup + xpending + xdel + xlen;
     },

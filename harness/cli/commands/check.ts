@@ -127,7 +127,10 @@ async function recheckAny(
   return result;
 }
 
-/** Checks all cells of a stored matrix again, and makes a new result. Facts that are not in the histories come from the stored result. */
+/**
+ * Checks all cells of a stored matrix again, and makes a new result. Facts that are not in the histories come from the
+ * stored result.
+ */
 async function recheckMatrix(folder: string, stored: MatrixResult): Promise<MatrixResult> {
   const plan = readMatrixPlan(folder);
   const scenarios = findMatrixScenarios(plan.scenarios);

@@ -133,7 +133,10 @@ async function examineExternal(
   }
 }
 
-/** Says which keys are there, and how to remove them. The command does not contain the address, because the address can have a password. */
+/**
+ * Says which keys are there, and how to remove them. The command does not contain the address, because the address can
+ * have a password.
+ */
 function leftoversText({ runs, isWhole }: LeftoverSearch): string {
   const shown = runs.slice(0, MAX_SHOWN);
   const more = runs.length - shown.length;
@@ -174,7 +177,10 @@ function examineMachine(): DoctorFinding {
   };
 }
 
-/** Checks the ports of loopback, on which servers and proxies listen. The proxy recognises workers by addresses such as 127.0.1.2, or by ports. */
+/**
+ * Checks the ports of loopback, on which servers and proxies listen. The proxy recognises workers by addresses such as
+ * 127.0.1.2, or by ports.
+ */
 export async function examinePorts(mayUse: (host: string) => Promise<void> = assertCanListen): Promise<DoctorFinding> {
   try {
     await mayUse("127.0.0.1");
@@ -260,7 +266,10 @@ export async function examineTimers(count = 150): Promise<DoctorFinding> {
   };
 }
 
-/** Measures how often other programs interrupt this process: it counts gaps of more than 1 ms in a loop that never waits. */
+/**
+ * Measures how often other programs interrupt this process: it counts gaps of more than 1 ms in a loop that never
+ * waits.
+ */
 export function examineNoise(forMs = 300): DoctorFinding {
   const startedAt = performance.now();
   let before = startedAt;

@@ -30,7 +30,10 @@ export async function checkCommands(subject: Subject, cwd: string): Promise<Subj
   return checked;
 }
 
-/** Runs a `harness` command line in a shell, as the workflow does. Returns its error message, or undefined if it succeeds. */
+/**
+ * Runs a `harness` command line in a shell, as the workflow does. Returns its error message, or undefined if it
+ * succeeds.
+ */
 async function dryRun(line: string, cwd: string): Promise<string | undefined> {
   const harness = [process.execPath, resolveDistFile("harness/cli/bin.js")].map(shellLiteral).join(" ");
   const { exitCode, stderr } = await runCommand("/bin/sh", ["-c", `exec ${harness} ${line}`], { cwd });

@@ -51,7 +51,9 @@ const NAMES = { lock: "the lock", explore: "the lock under faults", converge: "t
 const SPEED_NOT_COMPARED =
   "The workflow cannot detect a slower lock, because explore does not measure speed. To add that, run harness lock with the same lock, and then harness init --ci --force.";
 
-/** The latest run of each command. One of a shipped lock or data type was only a first try, unless there is no other. */
+/**
+ * The latest run of each command. One of a shipped lock or data type was only a first try, unless there is no other.
+ */
 export async function findSubjects(cwd: string): Promise<Subject[]> {
   const out = resolve(cwd, commonOptions.out.read(undefined));
   const runs = Object.entries(NAMES).flatMap(([id, name]) => {
@@ -159,7 +161,8 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
   });
 
   const { isVirtual, work } = chooseAppRunMode(options);
-  // Jobs whose effects the user has described can run in both kinds of time. Other tests may use what no simulation has.
+  // Jobs whose effects the user has described can run in both kinds of time. Other tests may use what no simulation
+  // has.
   const hasTwin = work === "jobs" && (plan.effects !== undefined || plan.http === true);
   const result = existsSync(join(dirname(path!), RESULT_FILE)) ? readResult(dirname(path!)) : undefined;
   const schedules = isVirtual && work === "jobs" && !options.onlyFaults ? sizeGate(result) : undefined;

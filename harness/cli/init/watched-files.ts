@@ -1,5 +1,5 @@
-// Chooses the files whose changes make the generated workflow compare base and head. All lists are git pathspecs, relative to the
-// folder in which the commands run.
+// Chooses the files whose changes make the generated workflow compare base and head. All lists are git pathspecs,
+// relative to the folder in which the commands run.
 
 import { existsSync, realpathSync } from "node:fs";
 import { extname, relative, resolve } from "node:path";
@@ -10,7 +10,9 @@ import type { Result } from "../../results/result-schema.ts";
 
 export const EVERYTHING_BUT_DOCS: readonly string[] = [":/", ":(top,exclude)*.md"];
 
-/** Matches code whose source text does not tell which files it needs: it reads files, or computes the path of an import. */
+/**
+ * Matches code whose source text does not tell which files it needs: it reads files, or computes the path of an import.
+ */
 const LOADS_UNNAMED_FILES = /\breadFile(Sync)?\b|(?<![.\w])(import|require)\((?!\s*(["'])[^"']*\3\s*[,)])/;
 
 /** Lua scripts, manifests, lock files and settings, in any folder. */
@@ -29,7 +31,10 @@ const DEPENDENCY_FILES = [
   "harness.*",
 ].map((ending) => `:/*${ending}`);
 
-/** Lists the tested locks' files, the project files that they import, and the project's dependencies. Undefined if they are not known. */
+/**
+ * Lists the tested locks' files, the project files that they import, and the project's dependencies. Undefined if they
+ * are not known.
+ */
 export function listWatchedLockFiles({ lock = [] }: Result["config"], cwd: string): string[] | undefined {
   const paths = [lock].flat().map((argument) => resolve(cwd, String(argument).replace(/\(\w+=.*/s, "")));
   if (paths.length === 0 || !paths.every(existsSync)) return undefined;

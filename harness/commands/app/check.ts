@@ -18,8 +18,8 @@ import { buildAppPlanFromOptions } from "./read-plan.ts";
 import { type AppOptions, appOptionTable, type ValidatedAppCommand } from "./request.ts";
 
 /**
- * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode, and builds the
- * plan. It starts no processes.
+ * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode,
+ * and builds the plan. It starts no processes.
  * @throws UsageError
  */
 export async function validateAppOptions(
@@ -61,7 +61,10 @@ export async function validateAppOptions(
 
 const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";
 
-/** Selects the mode, and applies its defaults. `given` has only the options that the user set, which are stored for replays. */
+/**
+ * Selects the mode, and applies its defaults. `given` has only the options that the user set, which are stored for
+ * replays.
+ */
 export function applyModeDefaults(resolved: AppOptions): {
   given: Record<string, string[]>;
   mode: AppRunMode;

@@ -1,4 +1,5 @@
-// Rejects invalid combinations of `harness app` options. Error messages suggest only options that the user can actually add.
+// Rejects invalid combinations of `harness app` options. Error messages suggest only options that the user can actually
+// add.
 
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
@@ -20,8 +21,8 @@ const EXCLUSIVE_OPTIONS: readonly (readonly Key[])[] = [
 ];
 
 /**
- * Lists the flags among `keys` that an error message may suggest: those that the run's mode supports, and that conflict with no
- * option already set.
+ * Lists the flags among `keys` that an error message may suggest: those that the run's mode supports, and that conflict
+ * with no option already set.
  */
 export function listCompatibleFlags(keys: readonly Key[], values: AppOptionValues, mode: AppRunMode): string[] {
   const hasCompetitor = (key: Key) =>
@@ -101,7 +102,10 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
   requireProperty(values, plan, mode);
 }
 
-/** Whether the run has stubs, and jobs whose calls it can observe there. The first job, which shows them, needs a private Redis. */
+/**
+ * Whether the run has stubs, and jobs whose calls it can observe there. The first job, which shows them, needs a
+ * private Redis.
+ */
 const findsOwnEffects = ({ hasStubs, work }: AppPlan, { redis }: AppOptionValues): boolean =>
   hasStubs === true && !redis && (work.from === "bullmq" || "command" in work);
 
@@ -136,7 +140,8 @@ export const EFFECTS_PLACEHOLDER = "{effects}";
 export function rejectUnusableEffectsPlaceholder(plan: AppPlan, mode: AppRunMode): void {
   const { effects, env, work } = plan;
   if (effects?.in === "requests") return;
-  // Search the --start and --check commands for `{effects}` only in virtual time, because real runs do not expand it there.
+  // Search the --start and --check commands for `{effects}` only in virtual time, because real runs do not expand it
+  // there.
   const commands = mode.isVirtual ? listCommands(plan) : listRoles(plan).flatMap(({ command }) => command);
   const places = [
     ...Object.entries(env).map(([name, value]) => [`--env ${name}`, value] as const),

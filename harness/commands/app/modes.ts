@@ -14,20 +14,26 @@ export type RawAppOptions = Readonly<Record<string, readonly string[] | undefine
 /** A group of options that a mode of `harness app` does not support, with the reason for the error message. */
 export interface UnsupportedOptionGroup {
   options: readonly AppOptionKey[];
-  /** The error text that follows the option's name. It suggests no fix, because the right fix depends on the other options. */
+  /**
+   * The error text that follows the option's name. It suggests no fix, because the right fix depends on the other
+   * options.
+   */
   reason: string;
   /** The error code with which these options are rejected. Default: `IMPOSSIBLE`. */
   code?: "NOT_VIRTUAL";
   /**
-   * True: the options are rejected only as flags or API arguments. A configuration file or environment variable may set them for
-   * other modes.
+   * True: the options are rejected only as flags or API arguments. A configuration file or environment variable may set
+   * them for other modes.
    */
   mayBeConfigured?: true;
   /** The values that are accepted all the same. */
   accepts?: RegExp;
 }
 
-/** The requirements that a mode of `harness app` can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
+/**
+ * The requirements that a mode of `harness app` can place on the tested program, worded for the docs. `obstacles.ts`
+ * checks them.
+ */
 export const APP_MODE_REQUIREMENTS = {
   reachableTicks:
     "if a cron job (`--due`) runs less often than every 10 s: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
@@ -51,13 +57,16 @@ export interface AppRunMode {
   /** The faults that the mode can inject, by their names in `--only-faults`. */
   faults: readonly DefaultFaultName[];
   /**
-   * Selects how `prepare.ts` runs the mode: fault trials on real processes, a search in virtual time, or a search on reused real
-   * processes.
+   * Selects how `prepare.ts` runs the mode: fault trials on real processes, a search in virtual time, or a search on
+   * reused real processes.
    */
   runner: "trials" | "virtualSearch" | "warmSearch";
 }
 
-/** Values that turn an option off, such as `--faults none`. They are accepted even where the option is otherwise unsupported. */
+/**
+ * Values that turn an option off, such as `--faults none`. They are accepted even where the option is otherwise
+ * unsupported.
+ */
 export const ALWAYS_ACCEPTED_OPTION_VALUES: Partial<Record<AppOptionKey, string>> = {
   topology: "single",
   faults: "none",
@@ -116,8 +125,8 @@ const listActionFaults = (testbed: "virtual" | "warm"): DefaultFaultName[] =>
   SIMULATED_FAULTS.filter((name) => listScenarioFaults(testbed).includes(name));
 
 /**
- * The modes of `harness app`. Searches default to few workers and jobs: each one slows every schedule, and two workers suffice for a
- * race.
+ * The modes of `harness app`. Searches default to few workers and jobs: each one slows every schedule, and two workers
+ * suffice for a race.
  */
 export const APP_RUN_MODES: readonly AppRunMode[] = [
   {
@@ -185,16 +194,16 @@ const findMode = (work: AppRunMode["work"], isVirtual: boolean): AppRunMode =>
 
 export function chooseAppRunMode({ scenario, tests, virtual, start, bullmq }: RawAppOptions): AppRunMode {
   const isVirtual = virtualOptions.virtual.read(virtual);
-  // With --start or --bullmq on real processes, the run still tests jobs: a --scenario file then supplies only stubs and ignore
-  // rules.
+  // With --start or --bullmq on real processes, the run still tests jobs: a --scenario file then supplies only stubs
+  // and ignore rules.
   const addsToJobs = !isVirtual && (start ?? bullmq) !== undefined;
   const hasActions = tests !== undefined || (scenario !== undefined && !addsToJobs);
   return findMode(hasActions ? "actions" : "jobs", isVirtual);
 }
 
 /**
- * The `harness app` mode that runs many schedules on the same real processes. The redelivery test also uses its search and
- * defaults.
+ * The `harness app` mode that runs many schedules on the same real processes. The redelivery test also uses its search
+ * and defaults.
  */
 export const REUSED_PROCESSES_MODE: AppRunMode = findMode("actions", false);
 

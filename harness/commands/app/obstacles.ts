@@ -20,7 +20,10 @@ import {
 export interface UnsupportedRunReason {
   /** Why the selected mode of `harness app` cannot run the program, as a complete sentence. */
   problem: string;
-  /** The fix to suggest in the error message, other than toggling `--virtual`. A lowercase clause, such as `leave out --redis`. */
+  /**
+   * The fix to suggest in the error message, other than toggling `--virtual`. A lowercase clause, such as
+   * `leave out --redis`.
+   */
   remedy: string;
   code: string;
   /** The unsupported flag, if the suggested fix is to remove that flag. */
@@ -74,8 +77,8 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): UnsupportedRunReaso
   for (const { command } of listRoles(plan)) {
     const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
     const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
-    // Check whether the executable's clock can be faked only for `go` and explicit paths. Other commands may be launchers, such as
-    // uv or direnv, whose children are checked during the fault-free run.
+    // Check whether the executable's clock can be faked only for `go` and explicit paths. Other commands may be
+    // launchers, such as uv or direnv, whose children are checked during the fault-free run.
     const why = file && (name.includes("/") || name === "go") && explainFixedClock(file);
     if (why) return refuse(why);
   }
@@ -126,8 +129,8 @@ export async function listUnmetModeRequirements(
 }
 
 /**
- * Lists every reason why a mode of `harness app` cannot run this request: unsupported options, and requirements that the program
- * does not meet.
+ * Lists every reason why a mode of `harness app` cannot run this request: unsupported options, and requirements that
+ * the program does not meet.
  */
 export const listUnsupportedRunReasons = async (
   mode: AppRunMode,
@@ -140,13 +143,16 @@ export const listUnsupportedRunReasons = async (
 const describeObstacle = ({ problem, remedy }: UnsupportedRunReason): string =>
   `${problem} ${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`;
 
-/** Builds the usage error for an unsupported option or program, without suggesting that the user add or remove `--virtual`. */
+/**
+ * Builds the usage error for an unsupported option or program, without suggesting that the user add or remove
+ * `--virtual`.
+ */
 export const unsupportedRunError = (obstacle: UnsupportedRunReason): UsageError =>
   new UsageError(describeObstacle(obstacle), { code: obstacle.code });
 
 /**
- * Rejects the run with the first reason, if any, why its mode cannot run the program. The message suggests adding or removing
- * `--virtual` only if the run would then work.
+ * Rejects the run with the first reason, if any, why its mode cannot run the program. The message suggests adding or
+ * removing `--virtual` only if the run would then work.
  * @throws UsageError
  */
 export async function rejectUnsupportedRun(

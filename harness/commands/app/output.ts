@@ -6,7 +6,10 @@ import { listChangedFiles } from "../../sandbox/mounts.ts";
 import { isIncidentalName } from "../../service/data/job-files.ts";
 import type { AppPlan } from "../../service/plan.ts";
 
-/** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
+/**
+ * Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last
+ * lines.
+ */
 export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
   if (!(error instanceof HarnessError)) return;
   // The first job has a folder of its own, and its output tells most if no other test has begun.

@@ -59,8 +59,8 @@ export async function prepareAppRun(
 }
 
 /**
- * Replaces the error of a command that has neither jobs nor a check with the command to run, if its program is a worker of a known queue.
- * The program is started for that, but only if it cannot reach the user's servers.
+ * Replaces the error of a command that has neither jobs nor a check with the command to run, if its program is a worker
+ * of a known queue. The program is started for that, but only if it cannot reach the user's servers.
  */
 export async function explainRejectedRun(
   error: unknown,

@@ -182,7 +182,8 @@ function readEffects(values: AppOptionValues, mode: AppRunMode): EffectSource | 
     return { in: "requests", identity: readIdentity(effectHttp) };
   }
   const pattern = effect ?? "^.+$";
-  // Count the capture groups: with an empty alternative the pattern matches "", and the match has one entry per group, plus one.
+  // Count the capture groups: with an empty alternative the pattern matches "", and the match has one entry per group,
+  // plus one.
   const lacksName =
     effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1;
   if (lacksName && due === undefined) {

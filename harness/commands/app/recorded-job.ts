@@ -17,7 +17,10 @@ import { keepProgressTicking } from "./ticking-progress.ts";
 /** A job counts as finished once it has produced its side effect and its worker has then been idle for this long. */
 const JOB_END_IDLE_MS = 2_000;
 
-/** Starts servers and workers, records one job, and runs `test` on it. Resolves with the error if the job cannot be tested that way. */
+/**
+ * Starts servers and workers, records one job, and runs `test` on it. Resolves with the error if the job cannot be
+ * tested that way.
+ */
 export async function withRecordedJob<Outcome>(
   request: AppTestEnvironmentOptions & { showOutput: boolean; job: JobSummary | undefined },
   redis: RedisInstallation,

@@ -1,4 +1,5 @@
-// Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results subfolder.
+// Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results
+// subfolder.
 
 import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";

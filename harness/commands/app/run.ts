@@ -1,4 +1,5 @@
-// The test of jobs on real processes. It runs the planned rows of the table of situations, and stores one result for all of them.
+// The test of jobs on real processes. It runs the planned rows of the table of situations, and stores one result for
+// all of them.
 
 import { HarnessError } from "../../core/errors.ts";
 import { assembleAppResult } from "../../jobs/result/assemble-result.ts";
@@ -22,7 +23,8 @@ function listRunners({ plan, redelivery: firstJob }: AppRequest): Runner[] {
   const named = new Set(situations.flatMap(({ runs }) => runs));
   if (named.size === 0) named.add("timed");
   if (firstJob) named.add("stepped");
-  // Stepping runs one job dozens of times, which `--check` could take for duplicates. It also uses up a producer that adds its jobs only once.
+  // Stepping runs one job dozens of times, which `--check` could take for duplicates. It also uses up a producer that
+  // adds its jobs only once.
   const needsUntouchedProgram = check !== undefined || (work.from === "command" && !effects);
   const order: Runner[] = needsUntouchedProgram ? ["timed", "stepped"] : ["stepped", "timed"];
   return order.filter((runner) => named.has(runner));

@@ -1,5 +1,5 @@
-// Runs the stepped rows of the table of situations: learns one job's effects in the redelivery test, and then gives that job a crash at
-// each step, SIGTERM, and faults of its providers.
+// Runs the stepped rows of the table of situations: learns one job's effects in the redelivery test, and then gives
+// that job a crash at each step, SIGTERM, and faults of its providers.
 
 import { relative, resolve } from "node:path";
 import { formatJobTitle } from "../../jobs/findings.ts";
@@ -143,7 +143,10 @@ async function injectFaults(
   }
 }
 
-/** Quotes the user's code at the call that failed, or else at the last step before the fault. No other step may stand in for it. */
+/**
+ * Quotes the user's code at the call that failed, or else at the last step before the fault. No other step may stand in
+ * for it.
+ */
 function addSource(step: CrashStep, cwd: string): void {
   const { timeline = [] } = step;
   const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);

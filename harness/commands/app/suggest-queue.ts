@@ -1,4 +1,5 @@
-// Starts a worker that was given no source of jobs, to tell its user the command that tests the queues on which it listens.
+// Starts a worker that was given no source of jobs, to tell its user the command that tests the queues on which it
+// listens.
 
 import { join } from "node:path";
 import { shellQuote } from "../../core/config/option.ts";

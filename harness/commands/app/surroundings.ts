@@ -1,5 +1,5 @@
-// The environment of the tested program: a private PostgreSQL, and variables that redirect it from the user's servers to private
-// ones.
+// The environment of the tested program: a private PostgreSQL, and variables that redirect it from the user's servers
+// to private ones.
 
 import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
@@ -61,7 +61,9 @@ export interface AppTestEnvironment {
   guard: Pick<ServerWatch, "check">;
   /** Aborts with a UsageError if the tested programs use a server other than the test servers. */
   stopped: AbortSignal;
-  /** Stops the run if no program has connected to the test PostgreSQL. Call this after the first jobs have completed. */
+  /**
+   * Stops the run if no program has connected to the test PostgreSQL. Call this after the first jobs have completed.
+   */
   requireDatabaseUse(): void;
   close(): Promise<void>;
 }
@@ -98,8 +100,8 @@ export async function openAppTestEnvironment(
   const supervisor = await run.supervisor();
   const guard = watchUserServers({ cwd, kinds, addresses, onRefusal: fail });
   const hooks = { fail, scheme: findDatabaseScheme(addresses) };
-  // Keep the database numbers of the user's Redis URLs, except on a cluster, which has only database 0, or an external server, where
-  // only the given database may be used.
+  // Keep the database numbers of the user's Redis URLs, except on a cluster, which has only database 0, or an external
+  // server, where only the given database may be used.
   const keepsDatabase = wanted.topology !== "cluster" && !externalServer;
   const databases = listRedisDatabases(
     Object.fromEntries(
@@ -156,7 +158,10 @@ export async function openAppTestEnvironment(
   };
 }
 
-/** The values of `--env-defaults` count as exported variables, so their addresses are redirected and their secrets redacted. */
+/**
+ * The values of `--env-defaults` count as exported variables, so their addresses are redirected and their secrets
+ * redacted.
+ */
 function addEnvDefaults({ envDefaults }: AppPlan, io: CommandIo): CommandIo {
   if (envDefaults === undefined) return io;
   const defaults = readEnvDefaults(envDefaults, io.cwd, io.environment);

@@ -2,7 +2,10 @@ import type { ProgressDisplay, ProgressState } from "../terminal.ts";
 
 const REDRAW_INTERVAL_MS = 1_000;
 
-/** Repeats the latest progress with its time advanced, until `end`. One step can take minutes, and a frozen line looks like a hang. */
+/**
+ * Repeats the latest progress with its time advanced, until `end`. One step can take minutes, and a frozen line looks
+ * like a hang.
+ */
 export function keepProgressTicking(progress: ProgressDisplay): ProgressDisplay {
   let redrawing: NodeJS.Timeout | undefined;
   return {

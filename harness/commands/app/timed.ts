@@ -49,7 +49,9 @@ function coversTimedKills({ effects, check, never = [] }: AppPlan, { crashSteps,
   return isObserved && isComplete && check === undefined && never.length === 0;
 }
 
-/** Resolves with what was recorded, even if the run is interrupted. @throws HarnessError if the program cannot be tested */
+/**
+ * Resolves with what was recorded, even if the run is interrupted. @throws HarnessError if the program cannot be tested
+ */
 export async function runTimedRows({ request, run, io, seen, ...options }: TimedRun): Promise<TimedObservations> {
   const { plan } = request;
   const { folder } = run;

@@ -19,7 +19,10 @@ export async function makeReusedProcessRequest(app: ValidatedAppCommand): Promis
   };
 }
 
-/** The time limit of a redelivery search that shares its run with the timed trials, unless `--only-faults` names that fault. */
+/**
+ * The time limit of a redelivery search that shares its run with the timed trials, unless `--only-faults` names that
+ * fault.
+ */
 const MAX_SEARCH_MS = 120_000;
 
 /** Builds the request for the first part of a test of jobs, which runs one job and redelivers it. */

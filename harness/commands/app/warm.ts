@@ -1,5 +1,5 @@
-// Runs and replays fault searches on real processes that are reused between schedules, for `--scenario`, `--tests` and the
-// redelivery test.
+// Runs and replays fault searches on real processes that are reused between schedules, for `--scenario`, `--tests` and
+// the redelivery test.
 
 import { join } from "node:path";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
@@ -31,7 +31,10 @@ import { parseServiceOptions } from "./virtual/read-options.ts";
 export interface ReusedProcessOptions extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** Set if the search is part of a larger run, which owns the folder. Receives what the job did without any fault, or why it cannot be tested. */
+  /**
+   * Set if the search is part of a larger run, which owns the folder. Receives what the job did without any fault, or
+   * why it cannot be tested.
+   */
   onFirstRun?(outcome: JobSummary | UntestableJob): void;
 }
 

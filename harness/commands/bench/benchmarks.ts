@@ -32,8 +32,8 @@ export function benchmarkRegistry(servers: BenchServers): readonly MicroBenchmar
 }
 
 /**
- * Selects benchmarks by their names, or by the first parts of names (`lock`, `crdt/document`). Without names, all run except those of npm packages. If a
- * benchmark is compared with another one, that one runs too.
+ * Selects benchmarks by their names, or by the first parts of names (`lock`, `crdt/document`). Without names, all run
+ * except those of npm packages. If a benchmark is compared with another one, that one runs too.
  * @throws UsageError for an unknown name
  */
 export function chooseBenchmarks(all: readonly MicroBenchmark[], names: readonly string[]): readonly MicroBenchmark[] {
@@ -303,7 +303,9 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
   };
 }
 
-/** The benchmark replaces its replica after this many operations, to keep the state as small as in a fuzzing schedule. */
+/**
+ * The benchmark replaces its replica after this many operations, to keep the state as small as in a fuzzing schedule.
+ */
 const CRDT_OPERATIONS = 64;
 
 /** Measures for each correct data type how long it takes to apply an operation, and to receive a state. */

@@ -24,9 +24,9 @@ interface Measured {
 }
 
 /**
- * Runs the benchmarks interleaved: once per round, in reverse order every other round, so that machine noise affects all alike. The
- * first round is a discarded warm-up. The result is the median of the per-round medians. An abort takes effect after the current
- * benchmark.
+ * Runs the benchmarks interleaved: once per round, in reverse order every other round, so that machine noise affects
+ * all alike. The first round is a discarded warm-up. The result is the median of the per-round medians. An abort takes
+ * effect after the current benchmark.
  */
 export async function runMicroBenchmarks(
   benchmarks: readonly MicroBenchmark[],
@@ -139,7 +139,10 @@ export interface MicroBenchmark {
 }
 
 export interface PreparedBenchmark {
-  /** Either performs one operation, which the caller times, or times a batch itself, excluding setup, and returns the `Batch`. */
+  /**
+   * Either performs one operation, which the caller times, or times a batch itself, excluding setup, and returns the
+   * `Batch`.
+   */
   run(): Promise<undefined> | Batch | undefined;
   /** Returns a caveat to print with the benchmark's result. Called after the last round. */
   warning?(): string | undefined;

@@ -93,7 +93,10 @@ export async function makeInterleavedCompareRequest(
   return { ...request, base, head, pairs, roundMs, calibrate, seed };
 }
 
-/** The default length of one base or head round in `harness compare --run`, in ms, by command. `harness matrix` has no rounds. */
+/**
+ * The default length of one base or head round in `harness compare --run`, in ms, by command. `harness matrix` has no
+ * rounds.
+ */
 const defaultRoundMs = { lock: 5_000, converge: 2_000, matrix: 0, bench: 100 } as const;
 
 function thresholdsOf(list: CompareFlags["values"]["threshold"]): Record<string, number> {
@@ -139,8 +142,8 @@ const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
 };
 
 /**
- * Whether an option has the same value in the two compared runs. 1200 and 1200/min are the same rate, and a missing option has its
- * default.
+ * Whether an option has the same value in the two compared runs. 1200 and 1200/min are the same rate, and a missing
+ * option has its default.
  */
 export const isSameOptionValue: OptionEqualityCheck = (kind, key, base, head) => {
   const option = optionsOf[kind][key];
@@ -168,9 +171,9 @@ const decided: Readonly<Record<ComparedCommandName, readonly string[]>> = {
 const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "quiet"];
 
 /**
- * Parses the base or head argument of `harness compare --run`: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG FILE]
- * [OPTIONS]`. The `--common` options come first. A build is the folder of a built checkout, or a `bin.js`. The path of any other
- * folder names a project, in which the command runs.
+ * Parses the base or head argument of `harness compare --run`: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG
+ * FILE] [OPTIONS]`. The `--common` options come first. A build is the folder of a built checkout, or a `bin.js`. The
+ * path of any other folder names a project, in which the command runs.
  */
 export function parseBaseOrHeadArgument(text: string, common: string | undefined, cwd: string): ComparisonSide {
   const [shared, own] = [readWords(splitShellWords(common ?? ""), cwd), readWords(splitShellWords(text), cwd)];
@@ -226,8 +229,8 @@ function buildAt(path: string): string | undefined {
 }
 
 /**
- * Resolves an argument to a project folder. Excludes bare names, which may be commands or benchmarks, and unbuilt Holdfast
- * checkouts.
+ * Resolves an argument to a project folder. Excludes bare names, which may be commands or benchmarks, and unbuilt
+ * Holdfast checkouts.
  */
 function projectAt(word: string, cwd: string): string | undefined {
   const path = resolve(cwd, word);

@@ -26,7 +26,9 @@ import {
   playPairs,
 } from "./pairs.ts";
 
-/** The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`. */
+/**
+ * The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`.
+ */
 export interface CompareRequest extends ResolvedCommandOptions {
   statistics: CompareOptions;
   sides: readonly string[];
@@ -45,8 +47,8 @@ export interface InterleavedCompareRequest extends CompareRequest {
 }
 
 /**
- * Interleaves base and head, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
- * fails.
+ * Interleaves base and head, and compares them pair by pair. If there is a regression, a second batch of pairs must
+ * confirm it before the comparison fails.
  */
 export async function runInterleavedComparison(
   request: InterleavedCompareRequest,
@@ -247,7 +249,10 @@ function noPair(
 const hasBenchmarks = ({ base, head }: Record<"base" | "head", RunResult>): boolean =>
   [base, head].every((side) => side.kind === "lock" && side.latency !== undefined);
 
-/** Replaces each round's lock latencies with those of the latency benchmark, because rounds share the machine with other work. */
+/**
+ * Replaces each round's lock latencies with those of the latency benchmark, because rounds share the machine with other
+ * work.
+ */
 function withBenchmarkTimings(result: RunResult): RunResult {
   if (result.kind !== "lock") return result;
   const arms = result.arms.map((arm) => {

@@ -31,7 +31,10 @@ export const commonOptions = {
 
 export const KNOWN_FINDINGS_FILE = "harness.known.yaml";
 
-/** The `--known` option, shared by the commands that can tolerate known findings. In a configuration file, it is at the top level. */
+/**
+ * The `--known` option, shared by the commands that can tolerate known findings. In a configuration file, it is at the
+ * top level.
+ */
 export const knownFindingsOptions = {
   known: option({
     group,

@@ -128,7 +128,9 @@ function findConfigFile(folder: string): string | undefined {
   return above === folder || existsSync(join(folder, ".git")) ? undefined : findConfigFile(above);
 }
 
-/** Whether package.json has a `harness` key. An unparsable file counts as having none, because npm reports that error. */
+/**
+ * Whether package.json has a `harness` key. An unparsable file counts as having none, because npm reports that error.
+ */
 const hasSection = (manifest: string): boolean => "harness" in Object(tryReadJsonFile(manifest));
 
 async function readData(path: string): Promise<unknown> {
@@ -212,7 +214,9 @@ function explain(issue: z.core.$ZodIssue): string {
   return `${place} must be a string, a number, true or false${issue.code === "invalid_union" ? ", or a list of them" : ""}.`;
 }
 
-/** Suggests the correct form of a configuration key that is at the wrong nesting level or is spelled like a CLI flag. */
+/**
+ * Suggests the correct form of a configuration key that is at the wrong nesting level or is spelled like a CLI flag.
+ */
 function elsewhere(key: string, section: OptionTable | undefined): string | undefined {
   for (const [name, table] of Object.entries(sections)) {
     const meant = Object.entries(table).find(([option]) => option === key || flagName(option) === key);
@@ -254,7 +258,10 @@ export const resolveOptionPath = <Path extends string | undefined>(
   context: PathContext,
 ) => (path === undefined ? undefined : resolve(baseFolderOfOption(origin, context), path)) as Path;
 
-/** The type that a configuration file accepts for an option value. Numbers may also be strings in command-line syntax, such as `15s`. */
+/**
+ * The type that a configuration file accepts for an option value. Numbers may also be strings in command-line syntax,
+ * such as `15s`.
+ */
 type Written<Value> = Value extends boolean
   ? boolean
   : Value extends string

@@ -9,7 +9,9 @@ const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "o
 /** The CLI-only options, which the JavaScript API does not accept. */
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
-/** Converts the options of a JavaScript API call to command-line strings, so that the CLI's parsers can validate them. */
+/**
+ * Converts the options of a JavaScript API call to command-line strings, so that the CLI's parsers can validate them.
+ */
 export function optionSourceFromApiCall(table: OptionTable, given: object, caller: string): OptionSource {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));

@@ -10,7 +10,10 @@ import { type AcceptedFinding, matchesKnownFinding, selectAcceptedFindings } fro
 import { quoteSource } from "../../traffic/places/quote-source.ts";
 import type { CommandIo } from "../io.ts";
 
-/** Returns a function that prints a counterexample's title, unless it is an accepted finding or an earlier one showed the same defect. */
+/**
+ * Returns a function that prints a counterexample's title, unless it is an accepted finding or an earlier one showed
+ * the same defect.
+ */
 export function makeDefectAnnouncer(
   { progress }: CommandIo,
   accepted: readonly AcceptedFinding[] = [],

@@ -39,7 +39,8 @@ export function checkTestFileCreatable(path: string | undefined): void {
 }
 
 /**
- * Writes a regression test for the first counterexample of each data type and cause. Returns a status message for the user.
+ * Writes a regression test for the first counterexample of each data type and cause. Returns a status message for the
+ * user.
  * @param path the test file's absolute path
  */
 export function writeRegressionTests(
@@ -71,7 +72,9 @@ export function userModulePath(ref: CrdtRef | undefined): string | undefined {
   return ref === undefined || ref.path.startsWith(resolveDistFile("workloads")) ? undefined : ref.path;
 }
 
-/** JavaScript source for the path of a user's CRDT module, so that a generated test finds it from any working directory. */
+/**
+ * JavaScript source for the path of a user's CRDT module, so that a generated test finds it from any working directory.
+ */
 interface ModulePathCode extends Pick<RegressionTest, "imports"> {
   code: string;
 }

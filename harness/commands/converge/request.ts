@@ -84,8 +84,8 @@ export async function makeConvergeRequest(
     ...request,
     plan,
     rerunOf({ name, argument = name, path }, failedIndex) {
-      // Adjust the CRDT's path for the rerun command: a configured path is relative to the configuration file, but a flag's path is
-      // relative to the working directory.
+      // Adjust the CRDT's path for the rerun command: a configured path is relative to the configuration file, but a
+      // flag's path is relative to the working directory.
       const needsRebasing =
         crdtFolder !== context.cwd && !isAbsolute(argument) && userModulePath({ name, path }) !== undefined;
       const crdt = needsRebasing ? `./${relative(context.cwd, crdtFolder)}/${argument.replace(/^\.\//, "")}` : argument;
@@ -109,8 +109,8 @@ const CRDT_FLAG: OptionOrigin = { kind: "flag", detail: "--crdt" };
 const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard: undefined, threads: undefined };
 
 /**
- * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration file's
- * `time`.
+ * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration
+ * file's `time`.
  */
 const OVERRIDES: OptionOverrideRules<typeof convergeOptionTable> = {
   index: ["schedules", "time", "shard", "agents"],
@@ -124,8 +124,8 @@ const OVERRIDES: OptionOverrideRules<typeof convergeOptionTable> = {
 type ConvergeValues = ConvergeFlags["values"];
 
 /**
- * Splits a --crdt value such as `yjs,automerge` into data types. Versions of one library, as in `yjs@13.5.0,yjs@13.6.33`, stay
- * together as one data type.
+ * Splits a --crdt value such as `yjs,automerge` into data types. Versions of one library, as in
+ * `yjs@13.5.0,yjs@13.6.33`, stay together as one data type.
  */
 function splitCrdts(text: string): string[] {
   const joined: string[] = [];
@@ -138,7 +138,9 @@ function splitCrdts(text: string): string[] {
   return joined;
 }
 
-/** Resolves the CRDTs to test: those that the user named or, for `--zoo` without names, all deliberately broken ones. */
+/**
+ * Resolves the CRDTs to test: those that the user named or, for `--zoo` without names, all deliberately broken ones.
+ */
 function crdtsOf(
   { crdt, crdtArgs, zoo }: ConvergeValues,
   origins: Readonly<Record<string, OptionOrigin>>,
@@ -174,7 +176,9 @@ const AGENTS_REFUSE = {
 
 function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<string, OptionOrigin>>): void {
   const isGiven = (key: keyof ConvergeValues) => origins[key]?.kind !== "default";
-  /** Whether the user set this option explicitly. The configuration file does not count, because other runs share it. */
+  /**
+   * Whether the user set this option explicitly. The configuration file does not count, because other runs share it.
+   */
   const isAskedFor = (key: keyof ConvergeValues) => isGiven(key) && origins[key]?.kind !== "file";
   const { exhaustive, zoo, index, crdt, agents } = values;
   const problem = [

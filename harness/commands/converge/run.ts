@@ -86,8 +86,8 @@ export async function recordConvergeRun(
 }
 
 /**
- * Tags the processes that a user's adapter starts, until the returned function is called, so that the supervisor kills them when the
- * run ends. Built-in adapters start no processes.
+ * Tags the processes that a user's adapter starts, until the returned function is called, so that the supervisor kills
+ * them when the run ends. Built-in adapters start no processes.
  */
 export async function superviseAdapterProcesses(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
   if (refs.every((ref) => userModulePath(ref) === undefined)) return () => {};

@@ -9,7 +9,10 @@ import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/pla
 const readPlace = ({ detail }: Evidence): string | undefined =>
   typeof detail?.place === "string" ? detail.place : undefined;
 
-/** Adds source locations to a defect's reproduction steps, and quotes the source code of the faulted and the offending commands. */
+/**
+ * Adds source locations to a defect's reproduction steps, and quotes the source code of the faulted and the offending
+ * commands.
+ */
 export function explainDefect(
   { schedule, findings, faultCalls = [] }: Pick<Defect, "schedule" | "findings" | "faultCalls">,
   cwd: string,

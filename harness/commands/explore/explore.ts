@@ -69,7 +69,9 @@ interface ExploreRequest extends ResolvedCommandOptions {
   cores: number | undefined;
   /** A schedule to replay instead of searching. */
   schedule: Schedule | undefined;
-  /** The defect that `schedule` originally exposed. If the replay no longer reproduces it, a short search looks for it. */
+  /**
+   * The defect that `schedule` originally exposed. If the replay no longer reproduces it, a short search looks for it.
+   */
   defect: KnownDefect | undefined;
   /** The lock's name or path in generated regression tests. */
   lockInTests: string;
@@ -253,8 +255,8 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
 }
 
 /**
- * Maps a failure that no TTL lock can prevent to the fault that causes it, so that the report can say how long that fault may safely
- * last.
+ * Maps a failure that no TTL lock can prevent to the fault that causes it, so that the report can say how long that
+ * fault may safely last.
  */
 const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-stop", "late grant": "delay-reply" };
 
@@ -265,7 +267,9 @@ function withMargin(finding: Finding, margins: LockExploration["margins"]): Limi
   );
 }
 
-/** Writes each defect's plan and test. Defect 1 is the one that a regression test asked for, or else the most severe. */
+/**
+ * Writes each defect's plan and test. Defect 1 is the one that a regression test asked for, or else the most severe.
+ */
 function storeDefects(
   defects: readonly Defect[],
   request: ExploreRequest,
@@ -281,7 +285,10 @@ function storeDefects(
   };
 }
 
-/** Writes a lock defect's files to the run folder: the plan of its smallest failing schedule, and a regression test that replays it. */
+/**
+ * Writes a lock defect's files to the run folder: the plan of its smallest failing schedule, and a regression test that
+ * replays it.
+ */
 function store(
   defect: Defect,
   {

@@ -18,7 +18,10 @@ import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 
 type LockRun = Run<"explore"> | Run<"lock">;
 
-/** Prints the titles of confirmed defects. It skips those that may be accepted, because that is decided only after the search. */
+/**
+ * Prints the titles of confirmed defects. It skips those that may be accepted, because that is decided only after the
+ * search.
+ */
 export function announceDefects(
   defects: readonly Defect[],
   known: readonly AcceptedFinding[],
@@ -57,11 +60,17 @@ export function storeDefect(
   };
 }
 
-/** Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not help. */
+/**
+ * Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not
+ * help.
+ */
 const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
   schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.isObservation === true);
 
-/** Sorts defects by their number of faults, with the tolerated ones last. Among equals, diagnosed and simple ones come first. */
+/**
+ * Sorts defects by their number of faults, with the tolerated ones last. Among equals, diagnosed and simple ones come
+ * first.
+ */
 export function sortDefectsBySeverity(defects: readonly Defect[]): Defect[] {
   const ranked = sortBySeverity(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, schedule, findings }: Defect) =>

@@ -18,7 +18,10 @@ import {
 import type { Run } from "../run.ts";
 import { statusOfSearch, toStoredFinding } from "./status.ts";
 
-/** Tests a lock on real processes because it cannot be simulated, and returns the verdict. Undefined if no Redis is available. */
+/**
+ * Tests a lock on real processes because it cannot be simulated, and returns the verdict. Undefined if no Redis is
+ * available.
+ */
 export async function judgeLockOnRealProcesses(
   { subject, seed }: { subject: LockUnderSearch; seed: number },
   reason: string,

@@ -37,7 +37,9 @@ export interface AcceptFindingsRequest {
   call: CommandCall;
 }
 
-/** Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError */
+/**
+ * Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError
+ */
 export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: CommandIo): Promise<string> {
   const result = readResult(request.folder);
   const tested = readFindingsAndCoverage(result);
@@ -90,7 +92,10 @@ function selectDefects(result: Result, number: number | undefined): Defect[] {
   );
 }
 
-/** Selects the findings that show a simulation's defect under further faults, unless another of the run's defects accounts for them. */
+/**
+ * Selects the findings that show a simulation's defect under further faults, unless another of the run's defects
+ * accounts for them.
+ */
 function selectSameDefect(
   found: readonly IdentifiedFinding[],
   defect: Defect,

@@ -7,7 +7,8 @@ import { KNOWN_FINDINGS_FILE } from "../config/common-options.ts";
 import { type ConfigFile, resolveOptionPath } from "../config/config-file.ts";
 
 /**
- * Loads the known findings, which do not fail a run, from the `--known` file or from the default file in the working directory.
+ * Loads the known findings, which do not fail a run, from the `--known` file or from the default file in the working
+ * directory.
  * @throws UsageError
  */
 export async function loadKnownFindings(

@@ -17,7 +17,10 @@ export interface FurtherSearch {
 
 const DEFAULT_TIME_MS = 20_000;
 
-/** Repeats a search without stopping at the first violation, to collect all findings. One defect often appears under several faults. */
+/**
+ * Repeats a search without stopping at the first violation, to collect all findings. One defect often appears under
+ * several faults.
+ */
 export async function searchFurther(
   { result, known, simulation, timeMs }: FurtherSearch,
   io: CommandIo,

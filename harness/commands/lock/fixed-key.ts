@@ -1,4 +1,5 @@
-// Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the default load.
+// Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the
+// default load.
 import { invalidOptionsError } from "../../core/errors.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { LockOptionValues } from "../../lock/options.ts";

@@ -41,7 +41,10 @@ export interface RealRunRequest {
   assertions?: readonly Assertion[];
   /** The locks whose commands, round trips and sleeps are counted in virtual time. */
   countedLocks?: readonly MatrixLock[];
-  /** True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its plan. */
+  /**
+   * True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its
+   * plan.
+   */
   repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly RedisNodeAddress[];
@@ -72,7 +75,10 @@ interface PlayedPhases {
   costs?: LockCosts[];
 }
 
-/** Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended when this returns. */
+/**
+ * Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended
+ * when this returns.
+ */
 export async function runRoundsAndBenchmarks(request: RealRunRequest, options: PhaseOptions): Promise<PlayedPhases> {
   const { plan, benchmarks = [] } = request;
   const { run, folder, triesLocksFirst = true, redis, environment, io, search } = options;
@@ -91,7 +97,8 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   let resources: RunResources | undefined;
   const over = new AbortController();
   const owner = { supervisor: setup.supervisor, signal: AbortSignal.any([io.signal, over.signal]) };
-  // Count the locks' commands only after the search has ended. Both are simulations, and the real workers need the other cores.
+  // Count the locks' commands only after the search has ended. Both are simulations, and the real workers need the
+  // other cores.
   const simulating = Promise.resolve(search?.ended).then(async () => {
     played.costs = await countAllCosts(request.countedLocks ?? [], owner);
   });

@@ -76,7 +76,10 @@ export function showLockProgress(
   };
 }
 
-/** Labels a round for the progress line, such as `round 2 of 3, no lock`. Trials are numbered separately, as in the report. */
+/**
+ * Labels a round for the progress line, such as `round 2 of 3, no lock`. Trials are numbered separately, as in the
+ * report.
+ */
 export function nameOfRound(
   { arms, rounds, trials = [] }: LockPlan,
   { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<PlannedArmRound, "arm" | "round" | "trial">,

@@ -90,7 +90,10 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   tests: readonly LockTest[];
   /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
   searchedLocks: readonly MatrixLock[];
-  /** The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after the rounds. */
+  /**
+   * The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after
+   * the rounds.
+   */
   uncontestedLocks?: readonly MatrixLock[] | undefined;
   redisBin?: string | undefined;
   runtime?: "process" | "docker";
@@ -111,7 +114,10 @@ export const lockOptionTable = {
 
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
-/** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
+/**
+ * Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or
+ * UnavailableError
+ */
 export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
   const { options, adjustments } = completeLockOptions(given, context);
   const { values, origins } = options;
@@ -163,7 +169,10 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   };
 }
 
-/** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
+/**
+ * Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws
+ * UsageError
+ */
 function completeLockOptions(
   given: LockOptions,
   context: CommandRequestContext,
@@ -214,8 +223,8 @@ function completeTtlSweep(options: LockOptions, context: CommandRequestContext):
 }
 
 /**
- * The time that BullMQ workers get to catch up after a Redis pause. They fetch one job per round trip, so at first they hold few
- * jobs.
+ * The time that BullMQ workers get to catch up after a Redis pause. They fetch one job per round trip, so at first they
+ * hold few jobs.
  */
 const BULLMQ_CATCH_UP_MS = 500;
 
@@ -241,7 +250,8 @@ async function planRun(
   const entries = await readFaultEntries(faultTexts(values), folderOf("faults"), context.cwd);
   const resolveFaults = (faultContext: PlanContext): FaultPlan =>
     resolveEntries(fitFailoversToRun(entries, faultContext), faultContext);
-  // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is reported quickly.
+  // Parse the faults and job times before loading the user's modules, which is slow, so that an invalid value is
+  // reported quickly.
   const hasChosenRounds = isSetByUser(origins.rounds);
   const jobTime = readJobTime(values.jobTime, folderOf("jobTime"));
   let count = countLongRunParts(values, { hasChosenRounds, longestJobMs: longestJobMs(jobTime) });
@@ -327,7 +337,8 @@ function planSweep(
   const minJobsPerRound = Math.ceil(Math.max(0, ...values.assert.map(countNeededSamples)) / values.rounds);
   const experiments = new Map<number, LockExperiment>();
   for (const one of swept ?? [value]) experiments.set(one, experimentFor(optionsForSweepStep(values, one)));
-  // The baseline without the "already done?" check adds nothing to a sweep. A search for a TTL needs a baseline only to confirm it.
+  // The baseline without the "already done?" check adds nothing to a sweep. A search for a TTL needs a baseline only to
+  // confirm it.
   const measured = arms.filter(({ name, role }) => (choosesTtl ? role === "lock" : name !== NO_DONE_CHECK_BASELINE));
   return {
     of,
@@ -341,7 +352,8 @@ function planSweep(
       roundMs: of === "rate" ? shortestRoundMs(value, { roundMs: askedMs, minJobsPerRound }) : roundMs,
     },
     planOf(step) {
-      // A search chooses further rates and TTLs. They change neither the faults nor the jobs' times, so any experiment fits.
+      // A search chooses further rates and TTLs. They change neither the faults nor the jobs' times, so any experiment
+      // fits.
       const experiment = experiments.get(step.value) ?? experiments.get(value)!;
       return makeLockPlan({
         ...experiment,
@@ -440,7 +452,10 @@ function shapeOf({ topology, redis }: LockOptionValues): Shape {
   return { topology, nodes, sentinels, clientNodes };
 }
 
-/** Resolves the job queue: the `--queue` value if given, or else the queue that a tested lock is built into, or the default. */
+/**
+ * Resolves the job queue: the `--queue` value if given, or else the queue that a tested lock is built into, or the
+ * default.
+ */
 function findQueue(
   { values, origins }: LockOptions,
   locks: readonly ResolvedWorkloadModule[],
@@ -469,7 +484,9 @@ function refuseSharedKeys({ keys }: LockOptionValues, locks: readonly ResolvedWo
   );
 }
 
-/** Rejects options that a non-JavaScript lock cannot support: remote workers, and verified TLS through the fault proxy. */
+/**
+ * Rejects options that a non-JavaScript lock cannot support: remote workers, and verified TLS through the fault proxy.
+ */
 function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockOptionValues): void {
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
@@ -483,7 +500,10 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
     );
 }
 
-/** Whether jobs are acknowledged before or after the unlock: the `--ack` value, or else the mode that the queue supports. */
+/**
+ * Whether jobs are acknowledged before or after the unlock: the `--ack` value, or else the mode that the queue
+ * supports.
+ */
 function acknowledgement({ values, origins }: LockOptions, queue: ResolvedWorkloadModule): LockPlan["ack"] {
   const possible = supportedAckModes(queue);
   if (possible.includes(values.ack)) return values.ack;
@@ -605,7 +625,8 @@ function refuseEncrypted(plan: LockPlan, externalServers: readonly RedisNodeAddr
 }
 
 /**
- * Refuses what a Toxiproxy server cannot do: faults of commands or of single clients, links between servers, and unix sockets.
+ * Refuses what a Toxiproxy server cannot do: faults of commands or of single clients, links between servers, and unix
+ * sockets.
  * @throws UsageError that names the fault, and says why
  */
 function refuseOnToxiproxy(

@@ -26,8 +26,8 @@ import { isUnusableLockError, planFallbackLockTrials } from "./unsearched.ts";
 export interface BackgroundLockSearch {
   ended: Promise<void>;
   /**
-   * Awaits the virtual-time search, and returns the extra rounds to run on real processes: replays of its defects, or fallback tests
-   * if the lock could not be simulated.
+   * Awaits the virtual-time search, and returns the extra rounds to run on real processes: replays of its defects, or
+   * fallback tests if the lock could not be simulated.
    */
   trials(): Promise<readonly PlannedTrial[]>;
   /** Stops the virtual-time search, and returns its findings and any extra rounds that were planned from them. */
@@ -44,7 +44,9 @@ interface LockSearchResults {
   unsimulated: Map<string, string>;
 }
 
-/** Schedules to search per second of planned load. Unlike a time limit, a count gives the same verdict on any machine. */
+/**
+ * Schedules to search per second of planned load. Unlike a time limit, a count gives the same verdict on any machine.
+ */
 const SCHEDULES_A_SECOND = 20;
 const MAX_SCHEDULES = 2_000;
 /** How many defects of a lock are replayed on real processes. Each takes a few seconds. */
@@ -52,8 +54,8 @@ const MAX_REPLAYS = 3;
 const LONGEST_REPLAY_MS = 15_000;
 
 /**
- * Searches the locks in virtual time while the first baselines run. The search tries hundreds of fault schedules; real rounds can
- * try only a few.
+ * Searches the locks in virtual time while the first baselines run. The search tries hundreds of fault schedules; real
+ * rounds can try only a few.
  */
 export function searchLocksForDefects(
   locks: readonly MatrixLock[],
@@ -119,8 +121,8 @@ export function searchLocksForDefects(
     });
     found.warnings.push(...warnings.map((text) => warningAbout(`${lock.name} in virtual time`, text)));
     if (explored.doubt) found.doubts.push(explored.doubt);
-    // Skip replaying the defects on real processes if the plan has no extra failure rounds (trials), because replays need the same
-    // local servers and proxy.
+    // Skip replaying the defects on real processes if the plan has no extra failure rounds (trials), because replays
+    // need the same local servers and proxy.
     if (!plan.trials || signal.aborted) return;
     const replays = defects
       .map(({ tag, schedule }, index) => ({
@@ -184,7 +186,10 @@ function describeHarmless(suspicions: LockExploration["suspicions"]): string | u
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo, check?: readonly string[]): string =>
   formatRerunCommand("explore", { lock: formatLockArgument(lock, cwd), check, seed });
 
-/** Checks mutual exclusion in virtual time after a run without contention, in which a no-op lock would pass as the fastest. */
+/**
+ * Checks mutual exclusion in virtual time after a run without contention, in which a no-op lock would pass as the
+ * fastest.
+ */
 export async function markLocksThatDoNotExclude(
   result: LockResult,
   locks: readonly MatrixLock[],
@@ -210,8 +215,8 @@ export async function markLocksThatDoNotExclude(
 }
 
 /**
- * The properties and findings that the search adds to the run's result. Each passed property reports the search's total number of
- * schedules.
+ * The properties and findings that the search adds to the run's result. Each passed property reports the search's total
+ * number of schedules.
  */
 function tableOf(
   { properties, defects, further, limits, tried }: LockExploration,

@@ -27,8 +27,9 @@ import { mergePropertyResults } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
-// A sweep is a series of ordinary runs, called parts. Each is judged when it ends, and only its metrics are kept, which bounds
-// memory and disk use. The run folder keeps the plan and history of the first failed part, or else of the first part.
+// A sweep is a series of ordinary runs, called parts. Each is judged when it ends, and only its metrics are kept, which
+// bounds memory and disk use. The run folder keeps the plan and history of the first failed part, or else of the first
+// part.
 
 export interface SweepRunContext {
   run: Run<"lock">;
@@ -100,8 +101,8 @@ class SweepRecorder {
   }
 
   /**
-   * Measures one step of the sweep. Rounds that are short relative to the job time can mimic a growing backlog, so they are rerun
-   * for longer.
+   * Measures one step of the sweep. Rounds that are short relative to the job time can mimic a growing backlog, so they
+   * are rerun for longer.
    */
   async measure(step: SweepStep): Promise<void> {
     const latest = new Map<string, SweepPoint>();
@@ -124,7 +125,10 @@ class SweepRecorder {
     this.points = mergeSweepPoints([...this.points, ...latest.values()]);
   }
 
-  /** Runs each lock's shortest safe TTL with other seeds. A lock without one gets its longest, which shows what is wrong with it. */
+  /**
+   * Runs each lock's shortest safe TTL with other seeds. A lock without one gets its longest, which shows what is wrong
+   * with it.
+   */
   async confirmTtls(): Promise<void> {
     this.ttls = [];
     for (const [arm, points] of groupSweepPointsByLock(this.points)) {
@@ -157,7 +161,8 @@ class SweepRecorder {
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
     const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep), ...listOverloaded(sweep)];
-    // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not test its jobs.
+    // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not
+    // test its jobs.
     const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
     const untested = judged.flatMap(({ value, properties = [] }) =>
       properties.flatMap(({ arm, name, ...row }) =>

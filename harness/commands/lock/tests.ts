@@ -1,5 +1,6 @@
-// Decides which tests a lock run includes. Every test runs unless a row of `SKIP_RULES` skips it, and that row's reason is shown by
-// the verdict, `--dry-run` and `result.json`. Options for faults and load have no row: they only tune the rounds.
+// Decides which tests a lock run includes. Every test runs unless a row of `SKIP_RULES` skips it, and that row's reason
+// is shown by the verdict, `--dry-run` and `result.json`. Options for faults and load have no row: they only tune the
+// rounds.
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";

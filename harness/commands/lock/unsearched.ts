@@ -26,8 +26,8 @@ import { nameOfRound } from "./progress.ts";
 type AnyLockRun = Run<"lock"> | Run<"explore">;
 
 /**
- * Plans extra failure scenarios on real processes, for a lock that cannot be searched in virtual time. Their rounds are numbered
- * after `lastRound`.
+ * Plans extra failure scenarios on real processes, for a lock that cannot be searched in virtual time. Their rounds are
+ * numbered after `lastRound`.
  */
 export async function planFallbackLockTrials(
   lock: MatrixLock,
@@ -35,7 +35,8 @@ export async function planFallbackLockTrials(
   lastRound: number,
 ): Promise<PlannedTrial[]> {
   const planned = trials.filter(({ plan }) => plan.arms[0]?.name === lock.name).map(({ scenario }) => scenario);
-  // Add the scenarios that are not planned yet, and repeat those that relied on the virtual-time search to cover a failure case.
+  // Add the scenarios that are not planned yet, and repeat those that relied on the virtual-time search to cover a
+  // failure case.
   const scenarios = trialScenarios.filter(
     ({ name, reach }) => !planned.includes(name) || reach.some(({ isCoveredBySearch }) => isCoveredBySearch),
   );
@@ -71,8 +72,8 @@ export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLoc
 }
 
 /**
- * Runs a lock plan on separate Redis servers, without adding to the main run's history. The returned plan includes any failure
- * scenarios that were retried.
+ * Runs a lock plan on separate Redis servers, without adding to the main run's history. The returned plan includes any
+ * failure scenarios that were retried.
  */
 export async function runPlanOnRealProcesses(
   plan: LockPlan,

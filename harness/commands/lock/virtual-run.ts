@@ -67,8 +67,8 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
 }
 
 /**
- * Runs a long simulation as a series of shorter runs, called parts. The first part is an ordinary run; the others use all cores, and
- * stop at the first new finding.
+ * Runs a long simulation as a series of shorter runs, called parts. The first part is an ordinary run; the others use
+ * all cores, and stop at the first new finding.
  */
 async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
@@ -80,7 +80,8 @@ async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation):
   const resultSoFar = (interrupted: string | undefined) => ({ ...totals.result(interrupted), ...run.envelope() });
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAcceptedFindings(part, request.accepted ?? []).status === "failed";
-  // A long simulation's later parts run concurrently with the first, but their results are merged only after the first has finished.
+  // A long simulation's later parts run concurrently with the first, but their results are merged only after the first
+  // has finished.
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     totals.add(first, { isShown: true });
     run.continueWith(resultSoFar);
@@ -94,8 +95,8 @@ async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation):
     const { done } = totals;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
-      // Store the history and plan of the simulation part that failed, so that `harness check` and `harness replay` show the
-      // failure.
+      // Store the history and plan of the simulation part that failed, so that `harness check` and `harness replay`
+      // show the failure.
       const failed = parts.planOf(done);
       run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
       Object.assign(result.plan, buildLockRunMetadata({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
@@ -118,8 +119,8 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
 const JOBS_A_PROCESS = 5_000;
 
 /**
- * Simulates the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
- * Returns the error message if a feature that the Redis model lacks ended the run.
+ * Simulates the rounds on all cores. An interrupted round is not written, because an incomplete history would cause
+ * false findings. Returns the error message if a feature that the Redis model lacks ended the run.
  */
 export async function storeSimulatedHistory(
   { plan, parts }: LockRequest,
@@ -130,8 +131,8 @@ export async function storeSimulatedHistory(
   const { runTasksOnAllCores } = await import("../../lock/virtual/process.ts");
   const plannedRounds = listArmRounds(plan);
   const startedMs = performance.now();
-  // Show no time estimate during a long simulation's first part, which includes extra failure scenarios and so takes longer than the
-  // others.
+  // Show no time estimate during a long simulation's first part, which includes extra failure scenarios and so takes
+  // longer than the others.
   const show = (done: number) =>
     parts
       ? showSimulated(io.progress, `simulating part 1 of ${parts.count}`, startedMs)

@@ -88,7 +88,10 @@ interface MatrixRequest extends ResolvedCommandOptions {
   redisBin?: string | undefined;
 }
 
-/** Validates the options of `harness matrix` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
+/**
+ * Validates the options of `harness matrix` and builds its plan, without starting the run. @throws UsageError or
+ * UnavailableError
+ */
 export async function makeMatrixRequest(options: MatrixFlags, context: CommandRequestContext): Promise<MatrixRequest> {
   const { values, origins } = options;
   const { resume } = values;
@@ -189,7 +192,10 @@ export function listSelfTestExpectations({
   return selfTest ? expectationsOf(lockRegistry, scenarioRegistry) : undefined;
 }
 
-/** Lists the lock/scenario pairs (matrix cells) to run: all applicable ones or, with `--self-test`, those with an expected verdict. */
+/**
+ * Lists the lock/scenario pairs (matrix cells) to run: all applicable ones or, with `--self-test`, those with an
+ * expected verdict.
+ */
 export function listPlannedMatrixCells(
   plan: MatrixPlan,
   { locks, scenarios }: { locks: readonly MatrixLock[]; scenarios: readonly Scenario[] },
@@ -203,8 +209,8 @@ export function listPlannedMatrixCells(
 }
 
 /**
- * The minimum number of times that `--self-test` runs a deliberately broken lock in a scenario. At least one run must expose the
- * defect.
+ * The minimum number of times that `--self-test` runs a deliberately broken lock in a scenario. At least one run must
+ * expose the defect.
  */
 const BROKEN_REPEATS = 2;
 

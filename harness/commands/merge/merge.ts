@@ -197,7 +197,10 @@ function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: Ru
   };
 }
 
-/** Merges the shards of a `harness matrix` run, and copies the results of all their lock/scenario pairs into the new run folder. */
+/**
+ * Merges the shards of a `harness matrix` run, and copies the results of all their lock/scenario pairs into the new run
+ * folder.
+ */
 async function mergeMatrix(
   inputs: readonly MergeInput<"matrix">[],
   options: RunRequest,
@@ -248,7 +251,10 @@ function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): Matri
   return { source, folder, result, plan, shard: plan.shard };
 }
 
-/** Collects the outcome of each lock/scenario pair from the matrix's shards. @throws UsageError if a pair ran in two shards */
+/**
+ * Collects the outcome of each lock/scenario pair from the matrix's shards. @throws UsageError if a pair ran in two
+ * shards
+ */
 function unite(parts: readonly MatrixPart[], cells: readonly LockScenarioCell[]): Map<string, MatrixCellOutcome> {
   const outcomes = new Map<string, MatrixCellOutcome>();
   const ranIn = new Map<string, MatrixPart>();

@@ -30,7 +30,9 @@ export interface SearchedShard {
   read(name: string): string;
 }
 
-/** The run metadata of a merged result, such as its id and start time, which the caller supplies instead of the shards. */
+/**
+ * The run metadata of a merged result, such as its id and start time, which the caller supplies instead of the shards.
+ */
 export type MergedRunFields = Pick<
   SimulationResult,
   "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "simulation" | "shards"

@@ -40,8 +40,8 @@ export function describeLock(module: Record<string, unknown>, path: string): Loc
 const CALL_LIMIT_MS = 500;
 
 /**
- * Tries the `--call` expression against the Redis stub on `port`. A setup error or a TypeError means that the expression does not
- * match the module, which a run would misreport as a lock defect.
+ * Tries the `--call` expression against the Redis stub on `port`. A setup error or a TypeError means that the
+ * expression does not match the module, which a run would misreport as a lock defect.
  * @param onSetUp receives the description before the acquire, which may exit the process
  */
 export async function probeLockCallExpression(
@@ -82,7 +82,10 @@ export async function probeLockCallExpression(
   }
 }
 
-/** Whether an error indicates a wrong or missing argument, or a Redis client that the application normally connects at startup. */
+/**
+ * Whether an error indicates a wrong or missing argument, or a Redis client that the application normally connects at
+ * startup.
+ */
 const isMisuse = (error: unknown): boolean =>
   error instanceof TypeError ||
   /The client is closed|not (been )?initiali[sz]ed|value is not an integer/i.test(messageOf(error));

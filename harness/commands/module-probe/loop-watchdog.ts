@@ -1,5 +1,6 @@
-// Ends the probe if the user's module computes for too long without loading another source file. A large import can take any amount of
-// CPU time, but it keeps reading new files. The watchdog is a thread, because an infinite loop blocks every timer of the main thread.
+// Ends the probe if the user's module computes for too long without loading another source file. A large import can
+// take any amount of CPU time, but it keeps reading new files. The watchdog is a thread, because an infinite loop
+// blocks every timer of the main thread.
 import fs from "node:fs";
 import Module, { syncBuiltinESMExports } from "node:module";
 import { Worker } from "node:worker_threads";

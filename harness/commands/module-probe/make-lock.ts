@@ -6,13 +6,18 @@ import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { capabilitiesOfLock, SAMPLE_LOCK_NAME, validateLockInterface } from "../../lock/worker/verify-lock.ts";
 
-/** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
+/**
+ * The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever.
+ */
 const MAKE_LIMIT_MS = 300;
 /** The error code with which a lock module's createLock rejects its options. */
 const BAD_OPTIONS = "BAD_OPTIONS";
 const KEY_PREFIX = "holdfast-probe:";
 
-/** The outcome of a trial call of createLock. Empty if the call threw or timed out, since it may just need a running Redis. */
+/**
+ * The outcome of a trial call of createLock. Empty if the call threw or timed out, since it may just need a running
+ * Redis.
+ */
 export interface LockProbeResult {
   /** What is wrong with the lock, or with its options. */
   flaw?: string;

@@ -34,7 +34,8 @@ function serve(socket: Socket, model: RedisModel): void {
     () => void socket.end(),
     "probe",
   );
-  // Drop HTTP POST requests instead of parsing them as Redis commands: a logger's connections are redirected to this stub too.
+  // Drop HTTP POST requests instead of parsing them as Redis commands: a logger's connections are redirected to this
+  // stub too.
   socket.on("data", (bytes: Buffer) =>
     String(bytes).startsWith("POST ") ? socket.destroy() : connection.receive(bytes),
   );

@@ -27,7 +27,8 @@ export async function probeNonJavaScriptLock(
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown !== undefined)
     return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);
-  // Only Node's connections can be redirected, so never start a non-JavaScript lock that may have a hard-coded Redis address.
+  // Only Node's connections can be redirected, so never start a non-JavaScript lock that may have a hard-coded Redis
+  // address.
   if (language && !/REDIS_(URL|PORT)/.test(readModuleSource(path)))
     return refuse(
       `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,

@@ -13,7 +13,10 @@ import { TTL_MS as SEARCH_TTL_MS } from "../../lock/explore/schedule.ts";
 const TTL_MS = 47_000;
 /** The TTL of the search, and the shortest TTL of the trials. A suggested call must work with both. */
 const SHORT_TTLS_MS = [SEARCH_TTL_MS, 1_000];
-/** The allowed difference between a key's TTL and the requested one. A lock may add a margin, and a busy machine reads the TTL late. */
+/**
+ * The allowed difference between a key's TTL and the requested one. A lock may add a margin, and a busy machine reads
+ * the TTL late.
+ */
 const TTL_TOLERANCE_MS = 11_000;
 /** The timeout for each step of trying a candidate `--call` expression: setup, acquire and release. */
 const WAIT_MS = 2_000;
@@ -25,7 +28,10 @@ const DATABASES = 16;
 
 class Hang extends Error {}
 
-/** Awaits a step with a timeout. @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's keys */
+/**
+ * Awaits a step with a timeout. @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's
+ * keys
+ */
 async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
   const value = await awaitWithIdleTimeout(WAIT_MS, Promise.resolve(step));
   if (value === TIMED_OUT) throw new Hang();
@@ -46,7 +52,9 @@ async function acceptsShortTtls(lock: Lock, name: string): Promise<boolean> {
   }
 }
 
-/** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
+/**
+ * Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written.
+ */
 export function createLockCallTester(module: ModuleExports, path: string, port: number): LockCallTester {
   const node = { host: "127.0.0.1", port, db: 0 };
   const observer = new Redis(node);

@@ -1,7 +1,8 @@
 import { PLACEHOLDER_REST_CREDENTIALS } from "../../lock/call/rest/address.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 
-// Detects unset Redis environment variables, without which many applications fall back to an in-memory lock or to no lock.
+// Detects unset Redis environment variables, without which many applications fall back to an in-memory lock or to no
+// lock.
 
 const VALUES: readonly (readonly [RegExp, string])[] = [
   [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, DEFAULT_REDIS_VARIABLES.REDIS_URL],

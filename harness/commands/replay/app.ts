@@ -93,7 +93,10 @@ const emptyOnRestart = (plan: string): string =>
     parameters.includes("emptied") ? fault : `redis-restart(${["emptied=yes", parameters].filter(Boolean).join(", ")})`,
   );
 
-/** Keeps the timed kills of a plan that had no others: any plan before 0.6, and one without an effect option before 0.10. */
+/**
+ * Keeps the timed kills of a plan that had no others: any plan before 0.6, and one without an effect option before
+ * 0.10.
+ */
 function keepTimedKills(plan: AppPlan, { options }: StoredAppArguments): Texts {
   const { killsAtEachStep, effects, work, situations, workerFaults, redelivery } = plan;
   const hasJobs = work.from === "bullmq" || "command" in work;
@@ -125,7 +128,10 @@ function dropEmptyPlaceholder({ options, command }: StoredAppArguments): StoredA
   return { options: Object.fromEntries(entries), command: command.map(drop) };
 }
 
-/** Recovers the options of an older plan from its result.json. Results are redacted, so environment variables come from the plan. */
+/**
+ * Recovers the options of an older plan from its result.json. Results are redacted, so environment variables come from
+ * the plan.
+ */
 function readOlderOptions(path: string, { command, env }: AppPlan): NonNullable<AppPlan["given"]> {
   if (!existsSync(join(dirname(path), RESULT_FILE)))
     throw invalidOptionsError(

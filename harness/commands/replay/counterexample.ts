@@ -59,7 +59,9 @@ export function prepareCounterexampleReplay(
   return { request, planText: () => text, record };
 }
 
-/** Wraps the outcome of one replayed counterexample as a `harness converge` run, so that the usual reports can show it. */
+/**
+ * Wraps the outcome of one replayed counterexample as a `harness converge` run, so that the usual reports can show it.
+ */
 function replayedRun({
   stored,
   outcome,

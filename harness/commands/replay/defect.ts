@@ -21,7 +21,9 @@ interface FoundDefect {
   title: string;
   /** True: no lock with a TTL can prevent this failure. */
   inherent: boolean;
-  /** The search's findings, whose commands have source lines, and those lines. Absent if the lines have changed since. */
+  /**
+   * The search's findings, whose commands have source lines, and those lines. Absent if the lines have changed since.
+   */
   located?: { findings: readonly Finding[]; sources: SourceExcerpt[] } | undefined;
 }
 
@@ -43,7 +45,10 @@ export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
 const isUnchanged = ({ place, lines }: SourceExcerpt): boolean =>
   isDeepStrictEqual(quoteSource([{ place: resolve(place) }], ".")[0]?.lines, lines);
 
-/** Moves the replayed defect to the top of the findings, adds its source lines, and rewords the note about the missing baseline. */
+/**
+ * Moves the replayed defect to the top of the findings, adds its source lines, and rewords the note about the missing
+ * baseline.
+ */
 export function putReplayedDefectFirst(result: LockResult, { tag, located }: FoundDefect): LockResult {
   const findings = result.findings.map((finding) =>
     located

@@ -151,7 +151,10 @@ export function replaysUserCode(named: string | undefined, cwd: string): boolean
   }, true);
 }
 
-/** The options of `harness app` in a stored plan or counterexample. Undefined if it has none, or if the replay will reject the file. */
+/**
+ * The options of `harness app` in a stored plan or counterexample. Undefined if it has none, or if the replay will
+ * reject the file.
+ */
 export function findStoredApp(named: string | undefined, cwd: string): Readonly<Record<string, unknown>> | undefined {
   return tryOr(() => {
     const { kind, path } = findStored(named, cwd);
@@ -162,7 +165,9 @@ export function findStoredApp(named: string | undefined, cwd: string): Readonly<
   }, undefined);
 }
 
-/** Resolves the argument of `harness replay` to a file, and detects which kind of counterexample or plan it contains. */
+/**
+ * Resolves the argument of `harness replay` to a file, and detects which kind of counterexample or plan it contains.
+ */
 function findStored(named: string | undefined, cwd: string) {
   const ofSimulation = counterexamplePath(named, cwd);
   if (ofSimulation !== undefined) return { kind: "simulation", path: ofSimulation } as const;

@@ -42,8 +42,8 @@ export function namesUserModule(path: string): boolean {
 type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;
 
 /**
- * Resolves a plan file or run folder (default: the latest run) to the plan's path. A lock search has no plan of its own, so its
- * first defect's plan is returned.
+ * Resolves a plan file or run folder (default: the latest run) to the plan's path. A lock search has no plan of its
+ * own, so its first defect's plan is returned.
  */
 export function planPath(named: string | undefined, cwd: string): string {
   if (named !== undefined && isJsonFilePath(named)) return resolve(cwd, resolveStablePath(named, cwd));

@@ -1,4 +1,5 @@
-// The first process of a sandbox. It does a command's work, and leaves the terminal, the reporters and downloads to the process outside.
+// The first process of a sandbox. It does a command's work, and leaves the terminal, the reporters and downloads to the
+// process outside.
 import { existsSync, readFileSync } from "node:fs";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { HarnessError } from "../../core/errors.ts";
@@ -24,7 +25,8 @@ export function serveInSandbox<Task>(work: (task: Task, io: CommandIo) => Promis
     stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
       write(typeof chunk === "string" ? redactSecrets(chunk) : chunk, ...rest) || true) as typeof write;
 
-  // The channel keeps this process alive only while it awaits an answer, so that a promise that never settles is noticed.
+  // The channel keeps this process alive only while it awaits an answer, so that a promise that never settles is
+  // noticed.
   let awaited = 0;
   outside.call = async <Value>(task: OutsideTask, ...args: unknown[]) => {
     if (++awaited === 1) process.channel?.ref();

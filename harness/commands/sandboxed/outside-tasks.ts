@@ -1,4 +1,5 @@
-// The work that a sandboxed run leaves to the process outside: downloads need the network, and reporters are the user's instructions.
+// The work that a sandboxed run leaves to the process outside: downloads need the network, and reporters are the user's
+// instructions.
 import type { ChildProcess } from "node:child_process";
 import type { RunBegin } from "../../contracts/reporter.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";

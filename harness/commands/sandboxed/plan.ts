@@ -62,7 +62,10 @@ function namesUserFile({ options: { texts, origins }, context }: CommandCall): b
 
 const checkedPlanSchema = z.object({ checks: z.array(z.string()).default([]), locks: z.array(z.string()).default([]) });
 
-/** `harness check` loads the checks of a lock plan, and the locks of a matrix. If the plan cannot be read, the command says why. */
+/**
+ * `harness check` loads the checks of a lock plan, and the locks of a matrix. If the plan cannot be read, the command
+ * says why.
+ */
 function rechecksUserCode({ options, positionals: [named], context: { cwd } }: CommandCall): boolean {
   return tryOr(() => {
     const folder = findRunFolder(named, { cwd, out: options.values.out as string });
@@ -77,8 +80,8 @@ function rechecksUserCode({ options, positionals: [named], context: { cwd } }: C
 const always = (): boolean => true;
 
 /**
- * The commands that run in a sandbox as a whole, each with the condition under which it loads the user's code. `scan`, `init` and
- * `accept` open a sandbox for one step, and `compare --run` starts the commands in this table.
+ * The commands that run in a sandbox as a whole, each with the condition under which it loads the user's code. `scan`,
+ * `init` and `accept` open a sandbox for one step, and `compare --run` starts the commands in this table.
  */
 const RUNS_USER_CODE: Readonly<Record<string, (call: CommandCall) => boolean | Promise<boolean>>> = {
   lock: namesUserFile,

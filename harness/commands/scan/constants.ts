@@ -1,5 +1,6 @@
-// Works out an expression's value from the source text: literals, constants, enums, imports, and functions that only build
-// a value. It ignores scopes and control flow, so a result is a good guess. `undefined` means that the value is not known.
+// Works out an expression's value from the source text: literals, constants, enums, imports, and functions that only
+// build a value. It ignores scopes and control flow, so a result is a good guess. `undefined` means that the value is
+// not known.
 
 import { getOrCompute } from "../../core/remembered.ts";
 import { readSource } from "../../lock/call/imports.ts";

@@ -1,5 +1,5 @@
-// Finds hand-written CRDTs by their merge functions, and drafts a `defineReplicas` definition for each. The draft guesses from names
-// what each function does and takes, so the user must check it.
+// Finds hand-written CRDTs by their merge functions, and drafts a `defineReplicas` definition for each. The draft
+// guesses from names what each function does and takes, so the user must check it.
 import { basename } from "node:path";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { type Export, isClass, listExports, listMembers } from "./exports.ts";

@@ -1,5 +1,5 @@
-// Reads from a project's source with which retries its producer adds a BullMQ job. `harness app` does that at every run, so that a gate
-// notices when they change.
+// Reads from a project's source with which retries its producer adds a BullMQ job. `harness app` does that at every
+// run, so that a gate notices when they change.
 
 import { existsSync } from "node:fs";
 import { join, relative } from "node:path";

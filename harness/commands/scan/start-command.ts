@@ -31,7 +31,8 @@ export const formatAppCommand = (harness: string, { line, build }: StartCommand)
   `${build === undefined ? "" : `${build} && `}${harness} -- ${line}`;
 
 /**
- * @param worker the file that the command must load, and the packages that may import it. Absent: start the package's server
+ * @param worker the file that the command must load, and the packages that may import it. Absent: start the package's
+ * server
  */
 export function findStartCommand(
   owner: Package,
@@ -84,7 +85,8 @@ function listScripts(owner: Package): (StartCommand & { name: string; entry: Sou
 
 /** The file that a script starts, relative to its package. It may be a compiled file, or lack its extension. */
 function findNamedFile(script: string, owner: Package): string | undefined {
-  // NestJS compiles the project again at each start, so its scripts that run the compiled files are the only useful ones.
+  // NestJS compiles the project again at each start, so its scripts that run the compiled files are the only useful
+  // ones.
   if (/\bnest start\b/.test(script)) return undefined;
   const { exec = "" } = /\bnodemon\b/.test(script) ? Object(tryReadJsonFile(join(owner.folder, "nodemon.json"))) : {};
   const words = splitWords(`${script} ${exec}`).map((word) => (word === "." ? (owner.manifest.main ?? "index") : word));
@@ -101,7 +103,10 @@ function findSource(named: string, { sources }: Package): SourceFile | undefined
     .find(Boolean);
 }
 
-/** The command that runs a source file once, with the runtime, the variables and the `.env` file of the script that watches it. */
+/**
+ * The command that runs a source file once, with the runtime, the variables and the `.env` file of the script that
+ * watches it.
+ */
 function formatRun({ name }: SourceFile, { folder, manifest }: Package, script = ""): string {
   const file = shellLiteral(name);
   if (/\bbun\b/.test(script)) return `bun ${file}`;

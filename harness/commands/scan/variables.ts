@@ -32,7 +32,10 @@ export function findEnvDefaults(owner: Package): string | undefined {
   return missing && relative(owner.folder, missing.template);
 }
 
-/** Values for the unset variables that a text names, from `.env.example` if possible. A lock's Redis address comes from the run. */
+/**
+ * Values for the unset variables that a text names, from `.env.example` if possible. A lock's Redis address comes from
+ * the run.
+ */
 export function findNamedDefaults(owner: Package, text: string): Record<string, string> {
   const template = findTemplate(owner);
   const defaults = template === undefined ? {} : readEnvDefaults(template, owner.folder, process.env);
@@ -49,7 +52,10 @@ export function findNamedDefaults(owner: Package, text: string): Record<string, 
 }
 
 const CALLS_OUT = /\bfetch\(|["'](axios|got|ky|undici|superagent)["']/;
-/** Matches a variable that the source reads. The second group is the operator before a default, and the third a literal default. */
+/**
+ * Matches a variable that the source reads. The second group is the operator before a default, and the third a literal
+ * default.
+ */
 const READ_VARIABLE = /\benv\.([A-Z]\w+)(?:\s*(\|\||\?\?)\s*(?:["']([^"']+))?)?/g;
 const LOCAL_URL = /^http:\/\/(?:localhost|127\.0\.0\.1)(?::\d+)?(\/[\w/-]*)?$/;
 
@@ -61,7 +67,8 @@ const listReadVariables = (sources: readonly string[]) =>
 /**
  * The values of `--env` for a program.
  * @param loads the files that the program loads
- * @param jobFiles the files of its job. Their calls to localhost are moved to outside hosts, because the worker test stubs only those
+ * @param jobFiles the files of its job. Their calls to localhost are moved to outside hosts, because the worker test
+ * stubs only those
  */
 export function listTestSettings(
   owner: Package,
@@ -81,7 +88,10 @@ export function listTestSettings(
   return Object.entries(settings).map(([name, value]) => `${name}=${value}`);
 }
 
-/** `--env` is not redirected to the test servers, so an address needs placeholders. pg takes the other settings from the run. */
+/**
+ * `--env` is not redirected to the test servers, so an address needs placeholders. pg takes the other settings from the
+ * run.
+ */
 function chooseSetting(name: string): string {
   const value = findTestValue(name);
   if (value.startsWith("redis://")) return "{url}";

@@ -10,7 +10,10 @@ import { type QueueWorker, readQueues } from "./queues.ts";
 import { findStartCommand, formatAppCommand } from "./start-command.ts";
 import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
-/** The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a worker. */
+/**
+ * The queues for which the user must write the command that adds a job. Each pattern matches a file that defines a
+ * worker.
+ */
 const OTHER_QUEUES: readonly { name: string; pattern: RegExp; start?: (module: string, owner: Package) => string }[] = [
   { name: "pg-boss", pattern: /\.work[(<]|boss\w*(\(\))?\)?[?!]?\.fetch[(<]/i },
   { name: "graphile-worker", pattern: /\b(taskList|taskDirectory|runTaskList)\b/ },

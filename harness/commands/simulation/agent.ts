@@ -65,7 +65,8 @@ export function parseSimulationShardTask(data: unknown, { cores, supervisor, io 
 
 /**
  * Resolves the simulation that the coordinator asked this agent to run.
- * @throws HarnessError unless the simulation is built in, or is a file with the expected hash inside the working directory
+ * @throws HarnessError unless the simulation is built in, or is a file with the expected hash inside the working
+ * directory
  */
 function findOrdered({ name, sha256 }: SimulationShardTask["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);

@@ -14,7 +14,10 @@ export interface NamedSimulation extends SimulationRef {
   name: string;
 }
 
-/** Identifies a simulation in a counterexample file or generated test: by name or path, or by the options of `harness app`. */
+/**
+ * Identifies a simulation in a counterexample file or generated test: by name or path, or by the options of
+ * `harness app`.
+ */
 export type StoredSimulation = string | { app: AppInVirtualTime };
 
 export const toStoredSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);

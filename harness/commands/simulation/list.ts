@@ -39,7 +39,8 @@ async function findFiles(text: string, cwd: string): Promise<string[]> {
     expandDirectories: false,
     ignore: SKIPPED.map((name) => `**/${name}/**`),
   });
-  // Filter out skipped folders again, because the glob's `ignore` patterns do not apply to matches outside the base folder.
+  // Filter out skipped folders again, because the glob's `ignore` patterns do not apply to matches outside the base
+  // folder.
   const isSkipped = (path: string) =>
     relative(base, path)
       .split(sep)

@@ -123,7 +123,10 @@ export function recordSimulationRun(
   });
 }
 
-/** Whether the search needs over two more minutes. Setup runs inflate early estimates, so this waits for 15 s of CPU time. */
+/**
+ * Whether the search needs over two more minutes. Setup runs inflate early estimates, so this waits for 15 s of CPU
+ * time.
+ */
 const takesMinutes = ({ cpuMs, schedules, left = 0 }: SearchProgress): boolean =>
   cpuMs > 15_000 && (cpuMs * left) / (schedules + 1) > 120_000;
 
@@ -239,8 +242,8 @@ export function recordSearchOrReplay(
 type StoredFindings = Pick<SimulationResult, "counterexample" | "further">;
 
 /**
- * Writes each finding's files. @param earlier the previously stored findings, whose files are deleted because findings may be
- * renumbered or withdrawn
+ * Writes each finding's files. @param earlier the previously stored findings, whose files are deleted because findings
+ * may be renumbered or withdrawn
  */
 function storeFindings(
   [first, ...others]: readonly ConfirmedViolation[],

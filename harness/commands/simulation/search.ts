@@ -1,5 +1,5 @@
-// Dispatches virtual-time searches and replays: scenarios have their own search and checks, and other simulations use the generic
-// ones.
+// Dispatches virtual-time searches and replays: scenarios have their own search and checks, and other simulations use
+// the generic ones.
 import type { VirtualReplay } from "../../races/virtual/search.ts";
 import type { FaultSearchResult } from "../../search/explored.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
@@ -21,7 +21,10 @@ export function searchVirtually(
   });
 }
 
-/** Replays one schedule in virtual time. @param use receives the replay, and can check other runs of the schedule until it resolves */
+/**
+ * Replays one schedule in virtual time. @param use receives the replay, and can check other runs of the schedule until
+ * it resolves
+ */
 export async function replayVirtually<Result>(
   simulation: SimulationRef,
   schedule: FaultSchedule,

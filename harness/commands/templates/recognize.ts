@@ -1,4 +1,5 @@
-// Recognizes the files of `harness init` that nobody has edited, because a pass of an example says nothing about the project.
+// Recognizes the files of `harness init` that nobody has edited, because a pass of an example says nothing about the
+// project.
 import { readdirSync } from "node:fs";
 import { basename, extname, join, resolve } from "node:path";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";

@@ -33,7 +33,8 @@ export default defineReplicas({
     write: (_, pick) => outbox.push({ key: pick(["a", "b"]), text: pick.fresh(), changeId: crypto.randomUUID() }),
   },
   view: () => Object.fromEntries([...log, ...outbox].map(({ key, text }) => [key, text])),
-  // An action that leaves no trace beside a concurrent one fails the run. A newer text of the same note may replace an older one.
+  // An action that leaves no trace beside a concurrent one fails the run.
+  // A newer text of the same note may replace an older one.
   losesNoUpdate: true,
 });
 `;

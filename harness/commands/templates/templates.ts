@@ -79,7 +79,7 @@ export default defineLock({ capabilities, createLock });
 const crdt = `import { defineCrdt, type CrdtAdapter, type Replica, type ReplicaContext } from "holdfast";
 
 // Write this adapter around your replicated data type. The run gives operations to several replicas, passes messages
-// between them, and lets them crash. It compares what they show with what they must show: here, the sum of all increments.
+// between them, and lets them crash. It compares their values with the expected one: the sum of all increments.
 // \`harness converge --crdt ./my-crdt.ts\` tests it. To see it fail, let \`mergeSlots\` add the two counts.
 type Slots = Readonly<Record<string, number>>;
 

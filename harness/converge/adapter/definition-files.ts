@@ -1,5 +1,5 @@
-// Finds the `environment` option of a `defineReplicas` file without running it, because its top-level code may already need browser
-// globals.
+// Finds the `environment` option of a `defineReplicas` file without running it, because its top-level code may already
+// need browser globals.
 
 import { dirname, resolve } from "node:path";
 import { readModuleSource } from "../../core/text-file.ts";
@@ -8,8 +8,8 @@ import { tryOr } from "../../core/try-or.ts";
 const RELATIVE_IMPORT = /(?<=\b(?:from|require\()\s*["'])\.[^"']+/g;
 
 /**
- * Lists the files whose text seems to set `environment`, among `path` and its direct imports. This is a cheap filter before the slow
- * parsing that confirms a match.
+ * Lists the files whose text seems to set `environment`, among `path` and its direct imports. This is a cheap filter
+ * before the slow parsing that confirms a match.
  */
 export function listEnvironmentFiles(path: string): string[] {
   const read = (file: string): string => tryOr(() => readModuleSource(file), "");

@@ -13,8 +13,8 @@ import {
 } from "../world/replica.ts";
 
 /**
- * Resolves an async adapter's initial state (`genesis`) and creates a sample replica, because the simulation needs both synchronously.
- * A synchronous adapter is returned unchanged.
+ * Resolves an async adapter's initial state (`genesis`) and creates a sample replica, because the simulation needs both
+ * synchronously. A synchronous adapter is returned unchanged.
  * @throws UsageError if `create` returns no replica
  */
 export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAdapter> {
@@ -56,7 +56,10 @@ function readsOf({ fields }: AsyncCrdtAdapter, replica: AsyncReplica): { name: s
   ];
 }
 
-/** Wraps a replica so that its async getters can be read synchronously: their results are prefetched after each call, and cached. */
+/**
+ * Wraps a replica so that its async getters can be read synchronously: their results are prefetched after each call,
+ * and cached.
+ */
 async function withPrefetchedReads(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Promise<PreparedReplica> {
   const reads = readsOf(adapter, replica);
   const answers = new Map<string, { value: unknown } | { error: unknown }>();

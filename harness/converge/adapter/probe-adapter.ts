@@ -12,8 +12,8 @@ import { Runner } from "../world/runner.ts";
 import type { Failure } from "../world/world.ts";
 
 /**
- * The adapter behaviour that `probeAdapter` detected before the search. It is plain data, so that one thread can probe and share the
- * result.
+ * The adapter behaviour that `probeAdapter` detected before the search. It is plain data, so that one thread can probe
+ * and share the result.
  */
 export interface ProbeResult extends Traits {
   unsupported: Unsupported[];
@@ -21,7 +21,9 @@ export interface ProbeResult extends Traits {
   isAsync?: boolean;
 }
 
-/** A value or operation that Holdfast tests by default, but that the CRDT cannot handle even without concurrent writes. */
+/**
+ * A value or operation that Holdfast tests by default, but that the CRDT cannot handle even without concurrent writes.
+ */
 interface Unsupported {
   field: string;
   kind: "value" | "element" | "delete" | "remove" | "decrement";
@@ -38,9 +40,9 @@ interface Unsupported {
 export const NOTHING_PROBED: ProbeResult = { unsupported: [] };
 
 /**
- * Detects which default values and operations a CRDT supports without concurrency, so that the search reports only replication bugs.
- * Anything that a field declares explicitly must work, and is not probed. A step counts as unsupported only if the same sequence
- * passes without it.
+ * Detects which default values and operations a CRDT supports without concurrency, so that the search reports only
+ * replication bugs. Anything that a field declares explicitly must work, and is not probed. A step counts as
+ * unsupported only if the same sequence passes without it.
  */
 export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Array): Promise<ProbeResult> {
   const probe = new Probe(adapter, heartbeat);
@@ -65,8 +67,8 @@ export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: ProbeRe
 
 function narrow(field: Field, { kind, index = 0 }: Unsupported): Field {
   if (isRegister(field)) {
-    // Replace the unsupported value with a placeholder. Removing it would shift the other values, and change what existing seeds
-    // write.
+    // Replace the unsupported value with a placeholder. Removing it would shift the other values, and change what
+    // existing seeds write.
     const values = (field.values ?? DEFAULT_VALUES).with(index, NEW_VALUE);
     return kind === "delete" ? { ...field, deletable: false } : { ...field, values };
   }
@@ -131,18 +133,27 @@ const isRegister = (field: Field) => field.type === "register" || field.type ===
 /** Many correct CRDTs use `null` as their tombstone, and a plain object cannot hold the key `__proto__`. */
 const RESERVED: readonly unknown[] = [null, "__proto__"];
 
-/** Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is a failure. */
+/**
+ * Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is
+ * a failure.
+ */
 const isLostInJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
 
 /**
- * The ids of the three replicas that are used to detect an adapter's capabilities. If the adapter has a server, FIRST is the server
- * and the others are its clients.
+ * The ids of the three replicas that are used to detect an adapter's capabilities. If the adapter has a server, FIRST
+ * is the server and the others are its clients.
  */
 const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 
-/** The number of client pushes used to detect a server that delays persistence, such as one that flushes every second push. */
+/**
+ * The number of client pushes used to detect a server that delays persistence, such as one that flushes every second
+ * push.
+ */
 const MAX_PROBE_PUSHES = 4;
-/** The numbers of queued writes used to detect paginated sync. The largest exceeds the writes of any default-length schedule. */
+/**
+ * The numbers of queued writes used to detect paginated sync. The largest exceeds the writes of any default-length
+ * schedule.
+ */
 const BACKLOG_SIZES = [1, 4, 32, 640];
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
@@ -198,8 +209,8 @@ class Probe {
   }
 
   /**
-   * Detects a server that persists asynchronously: a received write is temporarily invisible, withheld or lost in a restart, but
-   * eventually reaches all replicas.
+   * Detects a server that persists asynchronously: a received write is temporarily invisible, withheld or lost in a
+   * restart, but eventually reaches all replicas.
    */
   async findLateWrites(): Promise<boolean> {
     const { fields, encodings, survives = [] } = this.adapter;
@@ -224,7 +235,10 @@ class Probe {
     return false;
   }
 
-  /** Detects paginated sync: a single push or response carries only some of the pending writes, but all of them eventually arrive. */
+  /**
+   * Detects paginated sync: a single push or response carries only some of the pending writes, but all of them
+   * eventually arrive.
+   */
   async detectPagination(): Promise<boolean> {
     const { fields, encodings } = this.adapter;
     const encoding = encodings[0]!.name;
@@ -239,8 +253,8 @@ class Probe {
       const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...pull];
       const { failure, wasProlonged } = await this.run(steps, this.traits, false);
       if (failure === undefined && !wasProlonged) continue;
-      // Do not blame paginated sync if a single write already fails, or if the same steps still fail when the checks allow for
-      // pagination.
+      // Do not blame paginated sync if a single write already fails, or if the same steps still fail when the checks
+      // allow for pagination.
       if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
       this.traits = inParts;
       return true;
@@ -274,8 +288,8 @@ class Probe {
   }
 
   /**
-   * Tries one kind of operation on a field, and reports it as unsupported if it throws, is rejected or has no effect. A wrong effect
-   * is a bug, which the main search reports.
+   * Tries one kind of operation on a field, and reports it as unsupported if it throws, is rejected or has no effect. A
+   * wrong effect is a bug, which the main search reports.
    */
   private async findOperation(
     field: Field,
@@ -404,8 +418,8 @@ const operation = (field: Field, step: Partial<OperationStep>): OperationStep =>
 });
 
 /**
- * Builds the simplest write to a field, using its `number`-th unique value. Returns no step if the value cannot be serialized. Most
- * callers avoid 0, which a CRDT may treat as empty.
+ * Builds the simplest write to a field, using its `number`-th unique value. Returns no step if the value cannot be
+ * serialized. Most callers avoid 0, which a CRDT may treat as empty.
  */
 function write(field: Field, number: number): OperationStep[] {
   if (field.type === "set") return [operation(field, { kind: "add", element: elementOf(field) })];

@@ -25,9 +25,9 @@ export interface ProcessAdapterOptions {
 }
 
 /**
- * Creates an adapter whose replicas run in an external process, so that the CRDT can be written in any language. The process reads
- * one JSON array of requests per line, and replies with one line that holds an array of their results. Each request is an array,
- * `[name, replica, ...]`, where `replica` is a number:
+ * Creates an adapter whose replicas run in an external process, so that the CRDT can be written in any language. The
+ * process reads one JSON array of requests per line, and replies with one line that holds an array of their results.
+ * Each request is an array, `[name, replica, ...]`, where `replica` is a number:
  *
  *     ["hello"]                                        -> the declaration: name, fields, encodings, network, ..., can
  *     ["reset"]                                        -> null; all replicas are forgotten
@@ -37,13 +37,14 @@ export interface ProcessAdapterOptions {
  *     ["export", replica, encoding, request]           -> the message, any JSON; null when there is nothing to send
  *     ["receive", replica, message, wallMs]            -> null, or the code of a refusal
  *     ["value", replica]   ["save", replica]           -> JSON
- *     and those that `can` lists: ["state", replica], ["version", replica], ["stamp", replica], ["tombstones", replica],
- *     ["collect", replica, cut], ["rights", replica, field, key]
+ *     and those that `can` lists: ["state", replica], ["version", replica], ["stamp", replica], ["tombstones",
+ *     replica], ["collect", replica, cut], ["rights", replica, field, key]
  *
- * To report an exception, the process returns an object whose only property is `error`. The arguments `operation`, `request`,
- * `context` and `cut` have the same meaning as in `CrdtAdapter`. The declaration may contain any `CrdtAdapter` property that is plain
- * data. Its `can` lists the optional methods that the replicas implement: "state", "version", "collect", "tombstones", "stamp" and
- * "rights". If it declares a hybrid logical clock (`hlc`), each message must be an object with the sender's timestamp in `stamp`.
+ * To report an exception, the process returns an object whose only property is `error`. The arguments `operation`,
+ * `request`, `context` and `cut` have the same meaning as in `CrdtAdapter`. The declaration may contain any
+ * `CrdtAdapter` property that is plain data. Its `can` lists the optional methods that the replicas implement: "state",
+ * "version", "collect", "tombstones", "stamp" and "rights". If it declares a hybrid logical clock (`hlc`), each message
+ * must be an object with the sender's timestamp in `stamp`.
  * @throws UsageError if the process does not reply to "hello" with a valid declaration
  */
 export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAdapter {
@@ -75,18 +76,24 @@ const declarationSchema = z.looseObject({
 });
 
 /**
- * The external process's reply to the `hello` handshake: the adapter's static properties, and the optional methods that its replicas
- * support.
+ * The external process's reply to the `hello` handshake: the adapter's static properties, and the optional methods that
+ * its replicas support.
  */
 interface Declaration {
   adapter: Omit<CrdtAdapter, "create" | "load">;
   can: ReadonlySet<(typeof abilities)[number]>;
 }
 
-/** The default edge-case values to write to an external process's registers, limited to those that survive JSON serialization. */
+/**
+ * The default edge-case values to write to an external process's registers, limited to those that survive JSON
+ * serialization.
+ */
 const JSON_VALUES: readonly unknown[] = [null, "", [], {}];
 
-/** Parses the external process's reply to the `hello` handshake. `checkAdapter` validates the fields and other properties later. */
+/**
+ * Parses the external process's reply to the `hello` handshake. `checkAdapter` validates the fields and other
+ * properties later.
+ */
 function readDeclaration(answer: unknown, command: string): Declaration {
   const parsed = declarationSchema.safeParse(answer);
   if (!parsed.success) {
@@ -98,8 +105,8 @@ function readDeclaration(answer: unknown, command: string): Declaration {
   const { can, hlc, fields, ...rest } = parsed.data;
   const declared = {
     ...rest,
-    // Declare the replicas as mutable. Their messages and states are parsed from JSON on each read, so object identity cannot show
-    // that a value is unchanged.
+    // Declare the replicas as mutable. Their messages and states are parsed from JSON on each read, so object identity
+    // cannot show that a value is unchanged.
     style: "mutable",
     fields: Array.isArray(fields) ? fields.map(withJsonValues) : fields,
     hlc: hlc && { ...hlc, messageStamp },
@@ -116,7 +123,10 @@ function withJsonValues(field: unknown): unknown {
 /** Reads the sender's hybrid logical clock timestamp, which the protocol puts in a message's `stamp` property. */
 const messageStamp = (message: unknown) => (message as { stamp?: { l: number; c: number } }).stamp;
 
-/** The replica getters that are read after every change. They are batched with the change, to save round trips to the process. */
+/**
+ * The replica getters that are read after every change. They are batched with the change, to save round trips to the
+ * process.
+ */
 const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const;
 type Prefetched = (typeof PREFETCHED)[number];
 
@@ -236,8 +246,8 @@ const isError = (result: unknown): result is { error: unknown } =>
   typeof result === "object" && result !== null && "error" in result && Object.keys(result).length === 1;
 
 /**
- * A synchronous, line-based request and response channel to a child process. It must block, because the replica methods that use it
- * are synchronous. It uses named pipes, because Node can read a child's standard pipes only asynchronously.
+ * A synchronous, line-based request and response channel to a child process. It must block, because the replica methods
+ * that use it are synchronous. It uses named pipes, because Node can read a child's standard pipes only asynchronously.
  */
 export class LinePipe {
   private readonly child: ChildProcess;
@@ -254,7 +264,8 @@ export class LinePipe {
     try {
       const [input, output] = [join(folder, "input"), join(folder, "output")];
       makePipes(input, output);
-      // Opening a named pipe with O_RDWR does not block. The child gets one end of each pipe, and this process keeps the other end.
+      // Opening a named pipe with O_RDWR does not block. The child gets one end of each pipe, and this process keeps
+      // the other end.
       this.input = openSync(input, constants.O_RDWR);
       const childInput = openSync(input, constants.O_RDONLY);
       const both = openSync(output, constants.O_RDWR);
@@ -321,8 +332,9 @@ export class LinePipe {
 }
 
 /**
- * The `globalThis` key of a hook that records the pid of the external replica process. If a worker thread hangs while reading from
- * that process, the parent thread kills the process. The hook is global because an adapter may load a second copy of this module.
+ * The `globalThis` key of a hook that records the pid of the external replica process. If a worker thread hangs while
+ * reading from that process, the parent thread kills the process. The hook is global because an adapter may load a
+ * second copy of this module.
  */
 const CHILD_PID_HOOK = Symbol.for("holdfast.noteChildPid");
 
@@ -333,8 +345,8 @@ interface ChildPidHook {
 const holder = globalThis as { [CHILD_PID_HOOK]?: ChildPidHook };
 
 /**
- * Publishes the child process's pid in shared memory, so that the parent thread can kill it. The pid is cleared on exit, because the
- * OS may reuse it.
+ * Publishes the child process's pid in shared memory, so that the parent thread can kill it. The pid is cleared on
+ * exit, because the OS may reuse it.
  */
 export function setChildPidCell(memory: Int32Array, index: number): void {
   holder[CHILD_PID_HOOK] = {

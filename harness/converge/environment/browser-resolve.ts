@@ -1,4 +1,5 @@
-// Finds the file that a bundler would choose for a browser. The Node build of a package such as axios or PouchDB would open sockets and files.
+// Finds the file that a bundler would choose for a browser. The Node build of a package such as axios or PouchDB would
+// open sockets and files.
 import { realpathSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { join } from "node:path";
@@ -11,7 +12,9 @@ import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 
 const jiti = createJiti(import.meta.url, { fsCache: false });
 
-/** Resolves an import as a browser bundler would. Returns false if the package's `browser` field disables the module. */
+/**
+ * Resolves an import as a browser bundler would. Returns false if the package's `browser` field disables the module.
+ */
 export function resolveForBrowser(name: string, from: string, way: "import" | "require"): string | false {
   const isPackage = !/^[./]/.test(name);
   const importer = readManifest(from);

@@ -1,5 +1,5 @@
-// Simulates `BroadcastChannel` and `MessageChannel` within one device. Node's own versions would bypass virtual time, and broadcast to
-// all devices.
+// Simulates `BroadcastChannel` and `MessageChannel` within one device. Node's own versions would bypass virtual time,
+// and broadcast to all devices.
 import { BrowserEventTarget, EventWithFields } from "./events.ts";
 
 /** Returns a `BroadcastChannel` class for one device. */
@@ -78,8 +78,8 @@ export class MessagePort extends BrowserEventTarget {
   }
 
   /**
-   * No-ops for compatibility with Node's MessagePort. A simulated device never exits for lack of work, so ports need not keep it
-   * alive.
+   * No-ops for compatibility with Node's MessagePort. A simulated device never exits for lack of work, so ports need
+   * not keep it alive.
    */
   ref(): void {}
   unref(): void {}
@@ -90,7 +90,10 @@ export class MessagePort extends BrowserEventTarget {
   }
 }
 
-/** Deep-copies a message, but passes simulated `MessagePort` objects by reference, because `structuredClone` does not support them. */
+/**
+ * Deep-copies a message, but passes simulated `MessagePort` objects by reference, because `structuredClone` does not
+ * support them.
+ */
 function cloneAroundPorts(value: unknown): unknown {
   if (value instanceof MessagePort) return value;
   if (Array.isArray(value)) return value.map(cloneAroundPorts);

@@ -1,14 +1,15 @@
 // Rewrites the translated source of a definition's file, keeping its line numbers:
 // - `mocks`, `globals`, `env` and `scripts` are evaluated before the file's imports, as Vitest hoists `vi.mock`.
-// - The server skips the imports that only clients use, and vice versa. A client's module may start to sync as soon as it loads.
+// - The server skips the imports that only clients use, and vice versa. A client's module may start to sync as soon as
+//   it loads.
 import { type AnyNode, type ObjectExpression, type Property, parse } from "acorn";
 
 export type Role = "client" | "server";
 
 export const SETUP_MEMBERS = ["mocks", "globals", "env", "scripts"] as const;
 /**
- * The name of the global function to which a rewritten definition file passes its `mocks`, `globals`, `env` and `scripts`, before its
- * imports run.
+ * The name of the global function to which a rewritten definition file passes its `mocks`, `globals`, `env` and
+ * `scripts`, before its imports run.
  */
 export const SETUP_GLOBAL = "$holdfastSetUp";
 
@@ -64,7 +65,10 @@ export class DefinitionSource {
   private readonly statements: readonly AnyNode[];
   private readonly definition: ObjectExpression;
 
-  /** Finds the `defineReplicas` object in a file's source. Returns undefined unless its `environment` option is a string literal. */
+  /**
+   * Finds the `defineReplicas` object in a file's source. Returns undefined unless its `environment` option is a string
+   * literal.
+   */
   static find(code: string): DefinitionSource | undefined {
     const statements = parseStatements(code);
     const definition = statements.flatMap((statement) => listNodes(statement)).find(readEnvironment);
@@ -79,8 +83,8 @@ export class DefinitionSource {
   }
 
   /**
-   * True if the file has top-level code that runs on both the clients and the server, and that may need a browser. The simulated
-   * server then needs browser globals too.
+   * True if the file has top-level code that runs on both the clients and the server, and that may need a browser. The
+   * simulated server then needs browser globals too.
    */
   get sharesClientCode(): boolean {
     const skipped = [...this.listSkippedStatements("client"), ...this.listSkippedStatements("server")];
@@ -91,7 +95,8 @@ export class DefinitionSource {
   }
 
   /**
-   * Returns the file's source for a client or the server, with the setup options hoisted and the other side's code removed.
+   * Returns the file's source for a client or the server, with the setup options hoisted and the other side's code
+   * removed.
    * @param isAsync whether the code may use top-level `await`
    */
   rewrite(role: Role, isAsync: boolean): string {
@@ -102,8 +107,8 @@ export class DefinitionSource {
     for (const member of setup) edits.set(member, `${nameOf(member)}: undefined`);
     for (const statement of this.listSkippedStatements(role)) edits.set(statement, ";");
 
-    // Hoist the declarations that `mocks` and the other setup options use. To preserve line numbers, wrap each in a function in place,
-    // and call it from line 1.
+    // Hoist the declarations that `mocks` and the other setup options use. To preserve line numbers, wrap each in a
+    // function in place, and call it from line 1.
     let head = /^\s*["']use strict["']/.test(this.code) ? '"use strict";' : "";
     for (const statement of this.listUsedStatements(setup).filter(({ type }) => type !== "FunctionDeclaration")) {
       const [name, bindings] = [`$hoisted${statement.start}`, listDeclaredNames(statement).join(", ")];
@@ -115,8 +120,8 @@ export class DefinitionSource {
   }
 
   /**
-   * Lists the `defineReplicas` options to replace with empty stubs: the server's options on a client, and vice versa. An option with a
-   * conditional value is kept, because it may be undefined, and a stub would make it appear defined.
+   * Lists the `defineReplicas` options to replace with empty stubs: the server's options on a client, and vice versa.
+   * An option with a conditional value is kept, because it may be undefined, and a stub would make it appear defined.
    */
   private listForeignMembers(role: Role): Property[] {
     const members = findMembers(this.definition, MEMBERS_BY_ROLE[role === "client" ? "server" : "client"]);
@@ -133,8 +138,8 @@ export class DefinitionSource {
   }
 
   /**
-   * Lists the top-level declarations that `nodes` use, directly or indirectly, in source order. Excludes the statement that contains
-   * the `defineReplicas` call.
+   * Lists the top-level declarations that `nodes` use, directly or indirectly, in source order. Excludes the statement
+   * that contains the `defineReplicas` call.
    */
   private listUsedStatements(nodes: readonly AnyNode[], skipped?: readonly AnyNode[]): AnyNode[] {
     const { start, end } = this.definition;

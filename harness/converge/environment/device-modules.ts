@@ -17,8 +17,8 @@ import { createWsPackage } from "./ws-package.ts";
 const nodeRequire = createRequire(import.meta.url);
 
 /**
- * What `import "holdfast"` resolves to on a device. Exports other than `defineReplicas` load lazily, because they are slow and rarely
- * needed.
+ * What `import "holdfast"` resolves to on a device. Exports other than `defineReplicas` load lazily, because they are
+ * slow and rarely needed.
  */
 export const PROVIDED_MODULES = {
   holdfast: new Proxy<Record<PropertyKey, unknown>>(
@@ -66,8 +66,8 @@ export class DeviceModules implements LoaderHost {
   }
 
   /**
-   * Whether a loaded module stays cached after its simulated device stops. Always false, so even npm packages can safely capture that
-   * device's `globalThis`.
+   * Whether a loaded module stays cached after its simulated device stops. Always false, so even npm packages can
+   * safely capture that device's `globalThis`.
    */
   isLasting(): boolean {
     return false;
@@ -129,8 +129,8 @@ export class DeviceModules implements LoaderHost {
 }
 
 /**
- * Stubs a native addon, which could otherwise use real files and sockets. Only calling it aborts the run, because packages often
- * import addons that they never use.
+ * Stubs a native addon, which could otherwise use real files and sockets. Only calling it aborts the run, because
+ * packages often import addons that they never use.
  */
 function refuseAddon(file: string): object {
   const name = packageNameOfFile(file);
@@ -143,8 +143,8 @@ function refuseAddon(file: string): object {
 }
 
 /**
- * Converts a user's mock into module exports. An object with a `default` property becomes an ES module, and anything else acts as
- * `module.exports`.
+ * Converts a user's mock into module exports. An object with a `default` property becomes an ES module, and anything
+ * else acts as `module.exports`.
  */
 const toModule = (mock: unknown): unknown =>
   "default" in Object(mock) ? { ...Object(mock), __esModule: true, [Symbol.toStringTag]: "Module" } : mock;

@@ -1,5 +1,5 @@
-// The sandbox of one simulated client or server. It owns the device's globals, modules and sockets, and its copy of the user's
-// `defineReplicas` definition. A restart creates a new sandbox, which inherits only the disk.
+// The sandbox of one simulated client or server. It owns the device's globals, modules and sockets, and its copy of the
+// user's `defineReplicas` definition. A restart creates a new sandbox, which inherits only the disk.
 import dns from "node:dns";
 import { EventEmitter } from "node:events";
 import type http from "node:http";
@@ -44,8 +44,8 @@ export class DeviceSandbox implements Sandbox {
   /** The device's copy of the definition, once `load` has finished. */
   definition!: ReplicasDefinition;
   /**
-   * Validates the `mocks`, `globals`, `env` and `scripts` options before they are applied. Set on only one device, because all share
-   * these options.
+   * Validates the `mocks`, `globals`, `env` and `scripts` options before they are applied. Set on only one device,
+   * because all share these options.
    */
   checkSetup: ((setup: Setup) => void) | undefined;
   private readonly role: Role;
@@ -85,8 +85,8 @@ export class DeviceSandbox implements Sandbox {
   }
 
   /**
-   * Applies the definition's `mocks`, `globals`, `env` and `scripts` to this device. The rewritten definition file calls it before its
-   * imports.
+   * Applies the definition's `mocks`, `globals`, `env` and `scripts` to this device. The rewritten definition file
+   * calls it before its imports.
    */
   setUp(setup: Setup): void {
     this.checkSetup?.(setup);
@@ -135,8 +135,8 @@ function createProcess({ project, isBrowser }: DeviceSandbox): object {
 }
 
 /**
- * Creates a device's `console`, which notes every error that is logged. Sync code often catches and logs the error that reveals a
- * missing global.
+ * Creates a device's `console`, which notes every error that is logged. Sync code often catches and logs the error that
+ * reveals a missing global.
  */
 function createConsole({ project, uplink }: DeviceSandbox): object {
   const wrap =
@@ -178,8 +178,8 @@ function findTemplate(globals: GlobalFactories): GlobalsTemplate<DeviceSandbox> 
 }
 
 /**
- * Patches Node so that a device's `listen()` opens no real port, and zlib and WebAssembly work runs synchronously, because virtual
- * time cannot wait for the thread pool.
+ * Patches Node so that a device's `listen()` opens no real port, and zlib and WebAssembly work runs synchronously,
+ * because virtual time cannot wait for the thread pool.
  */
 function confineDevices(): void {
   useSynchronousNativeWork();
@@ -190,8 +190,8 @@ function confineDevices(): void {
     sandbox.server.listen(this as http.Server, args);
     return this;
   };
-  // Answer DNS lookups of `localhost` in the simulation, because Fastify makes one before it listens. Lookups of all other names stay
-  // blocked.
+  // Answer DNS lookups of `localhost` in the simulation, because Fastify makes one before it listens. Lookups of all
+  // other names stay blocked.
   replace(dns, "lookup", (args, guarded) => {
     if (args[0] !== "localhost" || !runningSandbox()?.isDevice) return guarded();
     const found = Object(args[1]).all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];

@@ -43,14 +43,16 @@ export class Disk {
   storeCookie(text: string, url: string, http = true): void {
     const cookie = Cookie.parse(text);
     if (!cookie) return;
-    // Convert `Max-Age` to a fixed expiry date. A browser counts it from when the cookie is set, but the tough-cookie library counts
-    // it from the last access.
+    // Convert `Max-Age` to a fixed expiry date. A browser counts it from when the cookie is set, but the tough-cookie
+    // library counts it from the last access.
     if (cookie.maxAge !== null) Object.assign(cookie, { expires: cookie.expiryDate(new Date()), maxAge: null });
     this.jar ??= new CookieJar();
     this.jar.setCookieSync(cookie, url, { ignoreError: true, http });
   }
 
-  /** Rolls back unfinished IndexedDB transactions and closes all connections, as a browser does when a page goes away. */
+  /**
+   * Rolls back unfinished IndexedDB transactions and closes all connections, as a browser does when a page goes away.
+   */
   recoverAfterRestart(): void {
     for (const database of this.rawDatabases.values()) {
       for (const { _state, _rollbackLog } of database.transactions.toReversed())
@@ -58,8 +60,8 @@ export class Disk {
       database.transactions = [];
       database.connections = [];
     }
-    // Replace the IDBFactory but keep its databases, because an `open` request left unfinished by the restart would block all later
-    // ones.
+    // Replace the IDBFactory but keep its databases, because an `open` request left unfinished by the restart would
+    // block all later ones.
     if (this.factory) this.factory = Object.assign(createFactory(), { _databases: this.rawDatabases });
   }
 

@@ -32,8 +32,8 @@ class SimulatedEventSource extends BrowserEventTarget {
   }
 
   /**
-   * Opens the event stream, and reconnects after a network error or the end of the stream. A response that is not an event stream,
-   * such as a 503, closes the `EventSource` permanently.
+   * Opens the event stream, and reconnects after a network error or the end of the stream. A response that is not an
+   * event stream, such as a 503, closes the `EventSource` permanently.
    */
   async #connect(): Promise<void> {
     const wasRefused = await this.#readStream().then(
@@ -47,7 +47,10 @@ class SimulatedEventSource extends BrowserEventTarget {
     this.dispatchEvent(new Event("error"));
   }
 
-  /** Fetches the URL and dispatches its events until the stream ends. Returns false if the response is not a valid event stream. */
+  /**
+   * Fetches the URL and dispatches its events until the stream ends. Returns false if the response is not a valid event
+   * stream.
+   */
   async #readStream(): Promise<boolean> {
     const { signal } = this.#controller;
     const headers = { accept: "text/event-stream", ...(this.#lastEventId && { "last-event-id": this.#lastEventId }) };

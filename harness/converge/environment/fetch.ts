@@ -47,8 +47,8 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
   const target = input instanceof NodeRequest ? input : resolveUrl(client, input);
   if (/^(data|blob):/.test(String(target))) return await nodeFetch(target);
   const signal = init?.signal ?? (input instanceof NodeRequest ? input.signal : undefined);
-  // Pass a string body on directly. Reading it from the `Request` would need a slow stream, and an `await` that drops the caller's
-  // line from the stack trace.
+  // Pass a string body on directly. Reading it from the `Request` would need a slow stream, and an `await` that drops
+  // the caller's line from the stack trace.
   const text = typeof init?.body === "string" ? init.body : undefined;
   const given = new NodeRequest(target, { ...init, signal: null, ...(text !== undefined && { body: null }) });
   if (text !== undefined && isRead(given)) throw new TypeError("Request with GET/HEAD method cannot have body.");
@@ -80,11 +80,16 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
 
 const isRead = ({ method }: { method: string }): boolean => method === "GET" || method === "HEAD";
 
-/** Creates the error for a failed `fetch`. It has Chrome's or Node's exact message, because applications match on that text. */
+/**
+ * Creates the error for a failed `fetch`. It has Chrome's or Node's exact message, because applications match on that
+ * text.
+ */
 const failFetch = ({ isBrowser }: HttpClient, reason: string): TypeError =>
   new TypeError(isBrowser ? "Failed to fetch" : "fetch failed", { cause: new NetworkError(reason) });
 
-/** Adds the request headers that a browser or Node would set automatically, such as `Host`, `User-Agent` and `Origin`. */
+/**
+ * Adds the request headers that a browser or Node would set automatically, such as `Host`, `User-Agent` and `Origin`.
+ */
 function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpRequest {
   const { host, origin } = new URL(request.url);
   const headers = new Map([

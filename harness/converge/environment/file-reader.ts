@@ -8,7 +8,10 @@ export class FileReader extends BrowserEventTarget {
   readyState = STATES.EMPTY;
   result: string | ArrayBuffer | null = null;
   error: DOMException | null = null;
-  /** Incremented by each read and each abort, so that a pending read can detect that it was aborted, and discard its result. */
+  /**
+   * Incremented by each read and each abort, so that a pending read can detect that it was aborted, and discard its
+   * result.
+   */
   #readNumber = 0;
 
   readAsArrayBuffer(blob: Blob): void {

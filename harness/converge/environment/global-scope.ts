@@ -1,5 +1,6 @@
-// Gives each device its own global variables. All devices share one realm, because a `vm` context for each would take longer than a schedule.
-// So a global that any device defines becomes an accessor on the real `globalThis`, which looks at the running device.
+// Gives each device its own global variables. All devices share one realm, because a `vm` context for each would take
+// longer than a schedule. So a global that any device defines becomes an accessor on the real `globalThis`, which looks
+// at the running device.
 import { runningReplica } from "../replicas/time.ts";
 
 /** The original values of the globals that devices override. Code that runs outside any device sees these. */
@@ -9,8 +10,8 @@ const separatedNames = new Set<PropertyKey>();
 const findRunningScope = (): GlobalScope | undefined => Object(runningReplica()?.sandbox).scope;
 
 /**
- * Saves a global's original value before devices override it. Getters are evaluated lazily, because reading Node's `localStorage`
- * prints a warning.
+ * Saves a global's original value before devices override it. Getters are evaluated lazily, because reading Node's
+ * `localStorage` prints a warning.
  */
 function keepThreadValue(name: PropertyKey): void {
   const { get } = Object.getOwnPropertyDescriptor(globalThis, name) ?? {};
@@ -57,7 +58,10 @@ const isFixed = (name: PropertyKey): boolean =>
 
 const OWNER = Symbol("owner");
 
-/** The initial globals of one kind of device. Each value is created on first use, because most applications need few of them. */
+/**
+ * The initial globals of one kind of device. Each value is created on first use, because most applications need few of
+ * them.
+ */
 export class GlobalsTemplate<Owner> {
   private readonly prototype: object = Object.create(threadGlobals);
 
@@ -101,8 +105,8 @@ const GLOBAL_HANDLER: ProxyHandler<Record<PropertyKey, unknown>> = {
     if (!isFixed(name)) separate(name);
     return Reflect.defineProperty(variables, name, descriptor);
   },
-  // Report inherited globals as own properties, because the Dexie library saves the descriptor of `Promise`, and restores it after
-  // each transaction.
+  // Report inherited globals as own properties, because the Dexie library saves the descriptor of `Promise`, and
+  // restores it after each transaction.
   getOwnPropertyDescriptor(variables, name) {
     const holder = findHolder(variables, name);
     if (!(name in holder)) return Reflect.getOwnPropertyDescriptor(variables, name);

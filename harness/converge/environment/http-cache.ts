@@ -1,5 +1,5 @@
-// A browser's private HTTP cache (RFC 9111). It only answers from fresh responses. Revalidating a stale one would give the application the same
-// content as a new request, so stale responses are dropped.
+// A browser's private HTTP cache (RFC 9111). It only answers from fresh responses. Revalidating a stale one would give
+// the application the same content as a new request, so stale responses are dropped.
 import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
 
 /** Without an explicit lifetime, a response stays fresh for this share of the time since its `Last-Modified`. */
@@ -38,8 +38,8 @@ export class HttpCache {
   }
 
   /**
-   * Caches the response to a GET if it is cacheable. A write, such as a PUT, evicts the URL's cached response, unless the server
-   * answered it with an error status.
+   * Caches the response to a GET if it is cacheable. A write, such as a PUT, evicts the URL's cached response, unless
+   * the server answered it with an error status.
    */
   update(request: HttpRequest, response: HttpResponse, mode: string): void {
     const isGet = request.method === "GET";
@@ -67,8 +67,8 @@ function readLifetimeMs(response: HttpResponse): number {
   const maxAgeS = /\bmax-age=(\d+)/i.exec(directives)?.[1];
   if (maxAgeS !== undefined) return 1_000 * (Number(maxAgeS) - Number(findHeader(response, "age") ?? 0));
   const [date, expires, lastModified] = ["date", "expires", "last-modified"].map((name) => findHeader(response, name));
-  // Prefer the `Date` header to `Date.now()`. Reading the clock would mark the application as time-dependent, and trigger needless
-  // clock faults.
+  // Prefer the `Date` header to `Date.now()`. Reading the clock would mark the application as time-dependent, and
+  // trigger needless clock faults.
   const msAfterResponse = (time: string): number => Date.parse(time) - (date ? Date.parse(date) : Date.now());
   if (expires !== undefined) return msAfterResponse(expires);
   return lastModified && !/must-revalidate/i.test(directives) ? -HEURISTIC_SHARE * msAfterResponse(lastModified) : 0;

@@ -9,8 +9,8 @@ interface WriteRequest extends EventTarget {
 }
 
 /**
- * Wraps an IndexedDB write so that its error has the caller's stack. The write fails in a later task, whose stack shows only
- * fake-indexeddb.
+ * Wraps an IndexedDB write so that its error has the caller's stack. The write fails in a later task, whose stack shows
+ * only fake-indexeddb.
  */
 function keepCallerStack(write: (...args: unknown[]) => WriteRequest): typeof write {
   return function (this: unknown, ...args): WriteRequest {
@@ -25,7 +25,9 @@ function keepCallerStack(write: (...args: unknown[]) => WriteRequest): typeof wr
 
 let library: FakeIndexedDb | undefined;
 
-/** Loads the fake-indexeddb package on first use, because it is slow to load and many applications never use IndexedDB. */
+/**
+ * Loads the fake-indexeddb package on first use, because it is slow to load and many applications never use IndexedDB.
+ */
 export function loadIndexedDb(): FakeIndexedDb {
   if (library) return library;
   library = outsideReplicas((): FakeIndexedDb => createRequire(import.meta.url)("fake-indexeddb"));

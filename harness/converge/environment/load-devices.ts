@@ -1,5 +1,5 @@
-// Loads a `defineReplicas` file separately on each simulated device. The search sees a single facade, which forwards each call to the
-// running device's copy.
+// Loads a `defineReplicas` file separately on each simulated device. The search sees a single facade, which forwards
+// each call to the running device's copy.
 
 import { realpathSync } from "node:fs";
 import { pathToFileURL } from "node:url";
@@ -47,8 +47,9 @@ export async function loadSharedCopy(file: string): Promise<unknown> {
   await prepareLoader();
   const loader = new Loader({
     isShared: (path) => IN_PACKAGE.test(path),
-    // An earlier failed import of the definition file leaves its packages half loaded. `require` rejects such packages, so finish
-    // loading them with `import` first. Errors can be ignored here, because the `require` that follows throws them again.
+    // An earlier failed import of the definition file leaves its packages half loaded. `require` rejects such packages,
+    // so finish loading them with `import` first. Errors can be ignored here, because the `require` that follows throws
+    // them again.
     prepareShared: (path) => import(pathToFileURL(path).href).catch(() => {}),
     outside: (work) => work(),
     provided: PROVIDED_MODULES,
@@ -58,7 +59,10 @@ export async function loadSharedCopy(file: string): Promise<unknown> {
 }
 
 export interface DeviceOptions {
-  /** Where the `environment` option is declared. Undefined if there is none, in which case replicas only get separate module instances. */
+  /**
+   * Where the `environment` option is declared. Undefined if there is none, in which case replicas only get separate
+   * module instances.
+   */
   declaration: Declaration | undefined;
   printsLogs: boolean;
   /** Receives the argument of `defineReplicas`, and throws if it cannot accept the options in `--crdt-args`. */
@@ -135,8 +139,8 @@ async function evaluateOffline(
   const sandbox = new DeviceSandbox(project, "client", OFFLINE);
   sandbox.checkSetup = (setup) => checkSetup(setup, project.setupFile);
   process.sandbox = sandbox;
-  // Ignore uncaught errors, which are expected because this sample device has no network. The search reports any that also occur
-  // online.
+  // Ignore uncaught errors, which are expected because this sample device has no network. The search reports any that
+  // also occur online.
   process.onCrash = () => {};
   let outcome: PromiseSettledResult<ReplicasDefinition> | undefined;
   const start = async (): Promise<void> => {
@@ -170,8 +174,8 @@ function forwardToDevices(
 ): ReplicasDefinition {
   const forwardAll = (members: object, findOwner: () => object) => {
     const forward = (name: string, source: unknown): Member =>
-      // Make the wrapper's `toString()` return the original source, which reports inspect to decide which `pick()` results to show as
-      // arguments.
+      // Make the wrapper's `toString()` return the original source, which reports inspect to decide which `pick()`
+      // results to show as arguments.
       Object.assign((...args: unknown[]) => Object(findOwner())[name](...args), { toString: () => String(source) });
     const entries = Object.entries(members);
     return Object.fromEntries(

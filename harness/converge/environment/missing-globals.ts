@@ -1,5 +1,5 @@
-// Recognizes exceptions caused by a browser API that the simulation lacks. They are not application bugs, so the run ends with setup
-// advice instead of a verdict.
+// Recognizes exceptions caused by a browser API that the simulation lacks. They are not application bugs, so the run
+// ends with setup advice instead of a verdict.
 import { readFileSync } from "node:fs";
 import type { Runtime } from "node:inspector";
 import { withRealFileSystem } from "../../core/disk.ts";
@@ -13,7 +13,10 @@ import { SETUP_MEMBERS } from "./definition-source.ts";
 import type { Project } from "./project.ts";
 
 const OBSERVER_STUB = "class { observe() {} unobserve() {} disconnect() {} }";
-/** Stubs that error messages suggest for missing browser APIs. Only APIs that carry no application data are safe to stub. */
+/**
+ * Stubs that error messages suggest for missing browser APIs. Only APIs that carry no application data are safe to
+ * stub.
+ */
 const HARMLESS_STUBS: ReadonlyMap<string, string> = new Map([
   ["alert", "() => {}"],
   ["confirm", "() => true"],
@@ -26,8 +29,8 @@ const HARMLESS_STUBS: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Matches the Chromium globals that simulated devices lack. Names such as `Deno`, which libraries probe for, are excluded because
- * browsers lack them too.
+ * Matches the Chromium globals that simulated devices lack. Names such as `Deno`, which libraries probe for, are
+ * excluded because browsers lack them too.
  */
 const BROWSER_API = new RegExp(
   `^(${[
@@ -74,8 +77,8 @@ function findMissingName(message: string, stack: string): string | undefined {
 }
 
 /**
- * Recovers a failed access such as `navigator.storage.persist` from the source line, because V8's error message names only the last
- * property.
+ * Recovers a failed access such as `navigator.storage.persist` from the source line, because V8's error message names
+ * only the last property.
  */
 function findUndefinedMember(message: string, stack: string): string | undefined {
   const property = /^Cannot (?:read|set) properties of undefined \(\w+ '(\w+)'\)$/.exec(message)?.[1];
@@ -89,9 +92,9 @@ function findUndefinedMember(message: string, stack: string): string | undefined
 }
 
 /**
- * Lists the missing browser APIs that devices tried to use during `work`. It observes exceptions through the debugger, because sync
- * code often catches them all and assumes that it is offline. A `typeof` check throws nothing, and is not listed. The debugger is too
- * slow to stay on during a search.
+ * Lists the missing browser APIs that devices tried to use during `work`. It observes exceptions through the debugger,
+ * because sync code often catches them all and assumes that it is offline. A `typeof` check throws nothing, and is not
+ * listed. The debugger is too slow to stay on during a search.
  */
 export async function listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]> {
   const stacks = new Set<string>();

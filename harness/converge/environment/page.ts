@@ -44,8 +44,8 @@ const findStorageClass = (page: Page): (new () => object) =>
   storageClasses.getOrInsertComputed(page, createStorageClass);
 
 /**
- * Simulates `requestIdleCallback`. Each `timeRemaining()` call uses up 1 ms, because virtual time stands still while code runs, and a
- * loop until the deadline would never end.
+ * Simulates `requestIdleCallback`. Each `timeRemaining()` call uses up 1 ms, because virtual time stands still while
+ * code runs, and a loop until the deadline would never end.
  */
 function requestIdleCallback(work: (deadline: object) => void): NodeJS.Timeout {
   let remainingMs = IDLE_PERIOD_MS;

@@ -13,25 +13,30 @@ import { resolveForBrowser } from "./browser-resolve.ts";
 import { type DefinitionSource, listTopLevelNames, type Role } from "./definition-source.ts";
 
 /**
- * Packages that are loaded once for all devices, in addition to SLOW_TO_LOAD. They are slow to evaluate, and safe to share because
- * their state lives in instances.
+ * Packages that are loaded once for all devices, in addition to SLOW_TO_LOAD. They are slow to evaluate, and safe to
+ * share because their state lives in instances.
  */
 const SHARED_PACKAGES =
   /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser)[/\\](?!.*node_modules)/;
 /**
- * Packages that SLOW_TO_LOAD lists, but that each device must still load separately. They have module-level state, such as an id
- * counter, a task queue or a registry.
+ * Packages that SLOW_TO_LOAD lists, but that each device must still load separately. They have module-level state, such
+ * as an id counter, a task queue or a registry.
  */
 const STATEFUL_PACKAGES =
   /[/\\]node_modules[/\\](lodash|rxjs|zod|luxon|date-fns|bson|mongodb|typeorm|core-js-pure)[/\\](?!.*node_modules)/;
 /** Files that a bundler turns into a URL or a style sheet. */
 const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$|\?url$/;
 
-/** The result of resolving an import: a file or Node built-in module, an entry of the `mocks` option, or an empty module. */
+/**
+ * The result of resolving an import: a file or Node built-in module, an entry of the `mocks` option, or an empty
+ * module.
+ */
 export type ImportTarget = { file: string } | { mock: string } | "empty";
 export type Mocks = Readonly<Record<string, unknown>>;
 
-/** The source file that declares the `environment` option: either the user's definition file, or a file that it imports. */
+/**
+ * The source file that declares the `environment` option: either the user's definition file, or a file that it imports.
+ */
 export interface Declaration {
   file: string;
   source: DefinitionSource;
@@ -44,7 +49,9 @@ export class Project {
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
   printsLogs: boolean;
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
-  /** True once the application has queried the DOM, which devices lack, and got null. Used to explain later exceptions. */
+  /**
+   * True once the application has queried the DOM, which devices lack, and got null. Used to explain later exceptions.
+   */
   hasQueriedDom = false;
   private readonly browserRoles: readonly Role[];
   private readonly rewrites: Readonly<Record<Role, Rewrite>>;
@@ -85,7 +92,8 @@ export class Project {
   }
 
   /**
-   * Resolves an import to a file, a mock or an empty module. The result is cached, because all devices mock the same modules.
+   * Resolves an import to a file, a mock or an empty module. The result is cached, because all devices mock the same
+   * modules.
    * @param mocks undefined until the device has evaluated its `mocks` option
    */
   resolve(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks | undefined): ImportTarget {
@@ -145,8 +153,8 @@ const LIBRARY_FOLDER = dirname(resolveDistFile("harness"));
 export const REPLACED_PACKAGES: readonly string[] = ["ws", "node-fetch", "cross-fetch", "server-only"];
 
 /**
- * Rewrites an import path by the first matching wildcard alias in the `mocks` option, such as `"@/*": "./src/*"`. Returns undefined if
- * none matches.
+ * Rewrites an import path by the first matching wildcard alias in the `mocks` option, such as `"@/*": "./src/*"`.
+ * Returns undefined if none matches.
  */
 function applyAliases(name: string, mocks: Mocks): string | undefined {
   const key = Object.keys(mocks).find((each) => each.endsWith("*") && name.startsWith(each.slice(0, -1)));

@@ -1,5 +1,6 @@
-// Makes a native SQLite database read its device's clock and random numbers. SQLite lets an application override built-in functions, including
-// the ones behind `DEFAULT CURRENT_TIMESTAMP`. sql.js needs none of this, because its WebAssembly calls `Date.now`.
+// Makes a native SQLite database read its device's clock and random numbers. SQLite lets an application override
+// built-in functions, including the ones behind `DEFAULT CURRENT_TIMESTAMP`. sql.js needs none of this, because its
+// WebAssembly calls `Date.now`.
 import { randomBytes } from "node:crypto";
 
 /** The part of the database API that better-sqlite3 and `node:sqlite` have in common. */
@@ -10,7 +11,10 @@ export interface NativeDatabase {
 
 interface Statement {
   get(...values: unknown[]): { value: unknown };
-  /** Makes the statement return integers as BigInt: `safeIntegers` in better-sqlite3, and `setReadBigInts` in `node:sqlite`. */
+  /**
+   * Makes the statement return integers as BigInt: `safeIntegers` in better-sqlite3, and `setReadBigInts` in
+   * `node:sqlite`.
+   */
   safeIntegers?(isOn: boolean): unknown;
   setReadBigInts?(isOn: boolean): unknown;
 }
@@ -28,7 +32,10 @@ const TIME_ARGUMENTS: Readonly<Record<string, readonly number[]>> = {
   timediff: [0, 1],
 };
 const FUNCTION_BY_KEYWORD = { current_date: "date", current_time: "time", current_timestamp: "datetime" };
-/** Options for SQLite user-defined functions. Integers are passed as BigInt, because SQLite would treat a returned number as a REAL. */
+/**
+ * Options for SQLite user-defined functions. Integers are passed as BigInt, because SQLite would treat a returned
+ * number as a REAL.
+ */
 const FUNCTION_OPTIONS = { varargs: true, safeIntegers: true, useBigIntArguments: true };
 
 type CallBuiltIn = (name: string, args: unknown[]) => unknown;
@@ -47,8 +54,8 @@ function openBuiltIns(Database: NativeDatabaseClass): CallBuiltIn {
 }
 
 /**
- * Substitutes the device's simulated time wherever a SQLite date function would use the current time: for 'now', an omitted time
- * argument, or 'subsec' in its place.
+ * Substitutes the device's simulated time wherever a SQLite date function would use the current time: for 'now', an
+ * omitted time argument, or 'subsec' in its place.
  */
 function withDeviceTime(name: string, args: unknown[]): unknown[] {
   const replaced = [...args];
@@ -62,8 +69,8 @@ function withDeviceTime(name: string, args: unknown[]): unknown[] {
 export function useDeviceClock(database: NativeDatabase, Database: NativeDatabaseClass): NativeDatabase {
   const callBuiltIn = builtInsByLibrary.getOrInsertComputed(Database, () => openBuiltIns(Database));
   const names = Object.keys(TIME_ARGUMENTS).map((name) => [name, name] as const);
-  // Register the overrides as deterministic, because SQLite allows only such functions in an index. It still calls them on each
-  // execution of a statement.
+  // Register the overrides as deterministic, because SQLite allows only such functions in an index. It still calls them
+  // on each execution of a statement.
   for (const [name, builtIn] of [...names, ...Object.entries(FUNCTION_BY_KEYWORD)])
     database.function(name, { ...FUNCTION_OPTIONS, deterministic: true }, (...args) =>
       callBuiltIn(builtIn, withDeviceTime(builtIn, args)),

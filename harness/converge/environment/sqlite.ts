@@ -7,7 +7,10 @@ import { type NativeDatabaseClass, useDeviceClock } from "./sqlite-clock.ts";
 type DatabaseClass = new (source: unknown, options?: object) => { close(): void };
 type InitSqlJs = () => Promise<{ Database: DatabaseClass }>;
 
-/** Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real disk. */
+/**
+ * Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real
+ * disk.
+ */
 export function wrapNativeSqlite(Database: NativeDatabaseClass, { sqliteDatabases }: Disk): NativeDatabaseClass {
   const create = (source: unknown, options: object): object => useDeviceClock(new Database(source, options), Database);
   const open = ([path, options = {}]: unknown[]): object => {
@@ -20,14 +23,17 @@ export function wrapNativeSqlite(Database: NativeDatabaseClass, { sqliteDatabase
   });
 }
 
-/** Wraps sql.js's `initSqlJs`. The caller's options are ignored, because they usually point to a CDN for the WebAssembly file. */
+/**
+ * Wraps sql.js's `initSqlJs`. The caller's options are ignored, because they usually point to a CDN for the WebAssembly
+ * file.
+ */
 export const wrapSqlJs =
   (init: InitSqlJs): InitSqlJs =>
   async () => {
     const library = await init();
     function construct(Database: DatabaseClass, [bytes]: unknown[], subclass: DatabaseClass): object {
-      // Create the database with the real `Math.random()`. sql.js derives its file name from it, so seeded numbers could open another
-      // device's database.
+      // Create the database with the real `Math.random()`. sql.js derives its file name from it, so seeded numbers
+      // could open another device's database.
       const database = outsideReplicas(() => Reflect.construct(Database, [bytes], subclass));
       runningReplica()?.onEnd.add(() => database.close());
       return database;

@@ -1,4 +1,5 @@
-// Passes requests and new sockets to what the definition's `server()` returned, or to a Node server on which it called `listen`.
+// Passes requests and new sockets to what the definition's `server()` returned, or to a Node server on which it called
+// `listen`.
 
 import http from "node:http";
 import https from "node:https";
@@ -35,15 +36,16 @@ export class WebServer {
   }
 
   /**
-   * Simulates `listen()` on a Node HTTP server: registers the server for simulated requests and emits `listening`, without opening a
-   * port.
+   * Simulates `listen()` on a Node HTTP server: registers the server for simulated requests and emits `listening`,
+   * without opening a port.
    */
   listen(server: http.Server, args: unknown[]): void {
     const port = Number(Object(args[0]).port ?? args[0]);
     server.address = () => ({ address: "127.0.0.1", family: "IPv4", port });
     Object.defineProperty(server, "listening", { configurable: true, value: true });
     this.nodeServers.push(server);
-    // Remove Node's connection tracking, which starts a real `setInterval` that would prevent the server's garbage collection.
+    // Remove Node's connection tracking, which starts a real `setInterval` that would prevent the server's garbage
+    // collection.
     for (const listener of server.listeners("listening"))
       if (listener.name === "setupConnectionsTracking") server.off("listening", listener as () => void);
     const onListening = args.at(-1);
@@ -101,8 +103,8 @@ function collectResponse({ content, ...head }: StartedResponse): Promise<HttpRes
       end(isComplete) {
         if (event) time.cancel(event);
         const body = Buffer.concat(chunks);
-        // Keep a body that fails to decompress. Cloudflare Workers code sets `Content-Encoding` on a plain body, for the platform to
-        // compress.
+        // Keep a body that fails to decompress. Cloudflare Workers code sets `Content-Encoding` on a plain body, for
+        // the platform to compress.
         resolve(isComplete ? { ...head, body: decode ? tryOr(() => decode(body), body) : body } : HANG_UP);
       },
     });
@@ -139,8 +141,8 @@ async function callWebHandler(handle: (request: Request) => unknown, request: Ht
 }
 
 /**
- * Sends a request to a Node HTTP server over an in-memory socket, so that frameworks get real request and response objects. Returns
- * undefined if the server closes the connection without responding.
+ * Sends a request to a Node HTTP server over an in-memory socket, so that frameworks get real request and response
+ * objects. Returns undefined if the server closes the connection without responding.
  */
 function callNodeServer(
   server: http.Server,

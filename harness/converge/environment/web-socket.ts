@@ -1,4 +1,5 @@
-// WebSockets on the simulated network. One class implements both the browser's API and the EventEmitter API of the `ws` package.
+// WebSockets on the simulated network. One class implements both the browser's API and the EventEmitter API of the `ws`
+// package.
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
@@ -92,7 +93,10 @@ export class SocketEnd extends EventEmitter {
     setImmediate(() => this.receiveFrame(ABNORMAL_CLOSE));
   }
 
-  /** Opens the server's end of the WebSocket, and tells the client that its handshake was accepted with this subprotocol. */
+  /**
+   * Opens the server's end of the WebSocket, and tells the client that its handshake was accepted with this
+   * subprotocol.
+   */
   acceptHandshake(protocol: string): void {
     if (this.readyState !== STATES.CONNECTING) return;
     this.readyState = STATES.OPEN;
@@ -151,12 +155,12 @@ export class SocketEnd extends EventEmitter {
   }
 
   /**
-   * Emits a WebSocket event through both APIs: `addEventListener` listeners get an event object with `fields`, and the `ws` package's
-   * `on()` listeners get `args`.
+   * Emits a WebSocket event through both APIs: `addEventListener` listeners get an event object with `fields`, and the
+   * `ws` package's `on()` listeners get `args`.
    */
   #fire(type: string, fields: object, args: unknown[]): void {
-    // Bypass any `dispatchEvent` override in the application's subclass, because a browser does not call overrides for the events that
-    // it fires itself.
+    // Bypass any `dispatchEvent` override in the application's subclass, because a browser does not call overrides for
+    // the events that it fires itself.
     SocketEnd.prototype.dispatchEvent.call(
       this,
       type === "message" ? new MessageEvent(type, fields) : new EventWithFields(type, fields),

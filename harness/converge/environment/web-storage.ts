@@ -36,8 +36,8 @@ class SharedStorageMethods {
 }
 
 /**
- * Creates a separate `Storage` class for one device, because some applications patch `Storage.prototype.setItem` to observe their own
- * writes.
+ * Creates a separate `Storage` class for one device, because some applications patch `Storage.prototype.setItem` to
+ * observe their own writes.
  */
 export const createStorageClass = (): (new () => object) => class Storage extends SharedStorageMethods {};
 

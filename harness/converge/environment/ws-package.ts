@@ -20,7 +20,10 @@ const upgrading = new WeakMap<object, SocketEnd>();
 
 export const chooseProtocol = (offered: string | null | undefined): string => offered?.split(",")[0] ?? "";
 
-/** Emits `upgrade` on a Node HTTP server for a new WebSocket. If the application closes the stream, the connection is rejected. */
+/**
+ * Emits `upgrade` on a Node HTTP server for a new WebSocket. If the application closes the stream, the connection is
+ * rejected.
+ */
 export function emitUpgrade(server: http.Server, socket: SocketEnd, { url, method, headers }: HttpRequest): void {
   const { host, pathname, search } = new URL(url);
   const stream = Object.assign(new PassThrough(), { remoteAddress: "127.0.0.1" });

@@ -64,7 +64,9 @@ export function checkClock(
   return true;
 }
 
-/** A fast path that accepts the common, correct updates of a hybrid logical clock, so that the full checks rarely run. */
+/**
+ * A fast path that accepts the common, correct updates of a hybrid logical clock, so that the full checks rarely run.
+ */
 function isCommonValidUpdate(
   { stampL, stampC, clock }: Region,
   act: ClockFacts["act"],
@@ -85,8 +87,8 @@ function isCommonValidUpdate(
 export const CLOCK_DRIFT = "CLOCK_DRIFT";
 
 /**
- * Treats a replica's exception as a CLOCK_DRIFT rejection if the local or received timestamp is more than `maxDriftMs` ahead of the
- * wall clock. Many libraries reject drift by throwing.
+ * Treats a replica's exception as a CLOCK_DRIFT rejection if the local or received timestamp is more than `maxDriftMs`
+ * ahead of the wall clock. Many libraries reject drift by throwing.
  * @throws the original error otherwise
  */
 export function toDriftRefusal(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
@@ -110,8 +112,8 @@ const hlcDrift: ClockOracle = {
         actual: "accepted",
       };
     }
-    // A rejection is wrong only if both the received and the local timestamp are within the drift limit, because a replica may check
-    // the greater of the two.
+    // A rejection is wrong only if both the received and the local timestamp are within the drift limit, because a
+    // replica may check the greater of the two.
     if (Math.max(ahead, before.l - wallMs) <= maxDriftMs && refusal === CLOCK_DRIFT) {
       return {
         expected: `${showStamp(remote)} is accepted: it is ${ahead} ms ahead of the wall clock, and the limit is ${maxDriftMs} ms`,

@@ -13,8 +13,8 @@ export interface LikelyCause {
 }
 
 /**
- * Names a failure's cause, if a control run or the messages show it. Most failures have none: their steps and the nearest passing run
- * are the explanation.
+ * Names a failure's cause, if a control run or the messages show it. Most failures have none: their steps and the
+ * nearest passing run are the explanation.
  */
 export const diagnose = (failure: ConvergeFailure, regionIds: readonly string[] = []): LikelyCause | undefined =>
   failure.needs ? diagnoseApplication(failure, regionIds) : diagnoseAdapter(failure);
@@ -105,8 +105,8 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (about === TEMPORARY_REVERT) return joinCauses([byNeeds, HARMLESS_REVERT]);
   if (!harm) return joinCauses([byNeeds]);
   const traced = describeHarm(harm, regionIds);
-  // If the failure needs no fault, omit the generic diagnosis in favour of the one that traces the lost or resurrected value. The
-  // generic one advises declaring that the server removes data, which would only hide a resurrected value.
+  // If the failure needs no fault, omit the generic diagnosis in favour of the one that traces the lost or resurrected
+  // value. The generic one advises declaring that the server removes data, which would only hide a resurrected value.
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced]), title: traced.title };
@@ -115,7 +115,9 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
 const USE_HYBRID_CLOCK =
   "Order writes by a hybrid logical clock: stamp each with max(Date.now(), the highest stamp seen + 1), and break ties by the replica's id.";
 
-/** Diagnoses the failures in which a wall clock or a logical clock puts writes into the wrong order, or rejects them. */
+/**
+ * Diagnoses the failures in which a wall clock or a logical clock puts writes into the wrong order, or rejects them.
+ */
 function diagnoseByClock(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { oracle, needs = [], lostWrite, needsEqualTimes, maxClockSkewMs, harm, syncsBy = [] } = failure;
   if (failure.shrinkingCutShort) return undefined;

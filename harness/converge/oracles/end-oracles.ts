@@ -19,8 +19,8 @@ const liveReload: LawOracle = {
 };
 
 /**
- * Checks that saving and reloading one region's replica preserves its value and state. With `--oracles all`, this runs after every
- * step.
+ * Checks that saving and reloading one region's replica preserves its value and state. With `--oracles all`, this runs
+ * after every step.
  */
 export function* reloadRegion(copies: ReplicaCopies, region: number): Task<LawViolation | undefined> {
   if (!copies.savesAll(region)) return undefined;
@@ -72,7 +72,10 @@ function* judgePair(copies: ReplicaCopies, from: number, to: number): Task<LawVi
   return undefined;
 }
 
-/** Exports the changes that region `to` lacks from region `from`, in each encoding, both directly and after a codec round trip. */
+/**
+ * Exports the changes that region `to` lacks from region `from`, in each encoding, both directly and after a codec
+ * round trip.
+ */
 function* messages(copies: ReplicaCopies, from: number, to: number): Task<(readonly [string, unknown])[]> {
   const made: (readonly [string, unknown])[] = [];
   for (const encoding of copies.encodings) {
@@ -218,8 +221,8 @@ const notAssociative: LawOracle = {
 };
 
 /**
- * Whether two differing replicas converge after merging each other's state. A merge may itself write, as when it deletes a conflict's
- * loser, so a temporary difference is allowed. CRDTs that expose `state()` get no such allowance.
+ * Whether two differing replicas converge after merging each other's state. A merge may itself write, as when it
+ * deletes a conflict's loser, so a temporary difference is allowed. CRDTs that expose `state()` get no such allowance.
  */
 function* convergesAfterMerge(copies: ReplicaCopies, one: PreparedReplica, other: PreparedReplica): Task<boolean> {
   if (one.state !== undefined) return false;
@@ -227,7 +230,10 @@ function* convergesAfterMerge(copies: ReplicaCopies, one: PreparedReplica, other
   return (yield* tryReceive(one, ofOther)) && (yield* tryReceive(other, ofOne)) && same(one.value(), other.value());
 }
 
-/** Delivers a message to a replica. Returns false if the message is undefined or rejected, in which case the caller skips its check. */
+/**
+ * Delivers a message to a replica. Returns false if the message is undefined or rejected, in which case the caller
+ * skips its check.
+ */
 function* tryReceive(replica: PreparedReplica, message: unknown): Task<boolean> {
   return message !== undefined && (yield* wait(replica.receive(message))) === undefined;
 }

@@ -1,5 +1,5 @@
-// Describes how a written value was lost or resurrected, and suggests a fix. test/gate/converge/advice.test.ts verifies each fix on a
-// sample program.
+// Describes how a written value was lost or resurrected, and suggests a fix. test/gate/converge/advice.test.ts verifies
+// each fix on a sample program.
 import type { HarmedValue } from "../../results/converge-schema.ts";
 
 export function describeHarm(

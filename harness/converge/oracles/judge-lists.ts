@@ -8,8 +8,8 @@ import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
 
 /**
- * Checks a list's value: each item that the replica has received and not erased must appear once, and no two items may ever swap
- * order.
+ * Checks a list's value: each item that the replica has received and not erased must appear once, and no two items may
+ * ever swap order.
  */
 export function judgeList(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const items = asItems(shown);
@@ -25,8 +25,8 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
     const isKnown = (item: unknown) => inserts.some((insert) => same(written[insert], item));
     return mismatch(world, region, cell, shown, expected, { repeated: items.every(isKnown) && order.includes(-1) });
   }
-  // Skip the order check if a list item appears twice, as it does after two regions restore it by concurrent undos. The two copies
-  // cannot be told apart.
+  // Skip the order check if a list item appears twice, as it does after two regions restore it by concurrent undos. The
+  // two copies cannot be told apart.
   if (field.undo && hasDuplicates(inserts, written)) return true;
   const swapped = world.lists!.note(order);
   if (!swapped) return true;
@@ -37,8 +37,8 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
 }
 
 /**
- * Maps each list item to the operation that inserted it, or to -1, using each operation at most once. Avoids closures, because it runs
- * after every step.
+ * Maps each list item to the operation that inserted it, or to -1, using each operation at most once. Avoids closures,
+ * because it runs after every step.
  */
 function insertsOf(items: readonly unknown[], inserts: readonly number[], written: readonly unknown[]): number[] {
   const order: number[] = [];
@@ -66,7 +66,9 @@ function hasDuplicates(inserts: readonly number[], written: readonly unknown[]):
 const isSameItem = (one: unknown, other: unknown): boolean =>
   Object.is(one, other) || (typeof one === "object" && same(one, other));
 
-/** Checks a list with moves. Items may change places, but each item must show once, even if several replicas moved it. */
+/**
+ * Checks a list with moves. Items may change places, but each item must show once, even if several replicas moved it.
+ */
 function judgeMovable(
   world: World,
   region: number,
@@ -85,8 +87,8 @@ function judgeMovable(
 }
 
 /**
- * Returns the index of the first item that deeply equals `wanted`, or -1. Numbers and strings, the usual items, are found with the
- * faster `indexOf`.
+ * Returns the index of the first item that deeply equals `wanted`, or -1. Numbers and strings, the usual items, are
+ * found with the faster `indexOf`.
  */
 function placeOf(items: readonly unknown[], wanted: unknown): number {
   const isObject = typeof wanted === "object" && wanted !== null;
@@ -94,8 +96,8 @@ function placeOf(items: readonly unknown[], wanted: unknown): number {
 }
 
 /**
- * Whether the region may have received an erase of this list item that is concurrent with the item's moves. The item may then
- * correctly be missing.
+ * Whether the region may have received an erase of this list item that is concurrent with the item's moves. The item
+ * may then correctly be missing.
  */
 function isErasedConcurrently(
   { truth, operationLog }: World,
@@ -135,8 +137,8 @@ export function judgeItemPosition(
 }
 
 /**
- * Lists the writes to a cell (a register, list or set element) that a region has applied, and that no operation it knows has
- * superseded.
+ * Lists the writes to a cell (a register, list or set element) that a region has applied, and that no operation it
+ * knows has superseded.
  */
 export function liveOperations({ truth }: World, region: number, cell: Cell): number[] {
   const operations: number[] = [];
@@ -151,7 +153,10 @@ export function liveOperations({ truth }: World, region: number, cell: Cell): nu
   return operations;
 }
 
-/** Records an inserted list item and its neighbours, for the later check that concurrently typed text does not interleave. */
+/**
+ * Records an inserted list item and its neighbours, for the later check that concurrently typed text does not
+ * interleave.
+ */
 export function recordListInsert(
   { truth, operationLog }: World,
   region: Region,
@@ -176,9 +181,9 @@ export function recordListInsert(
 const MIN_INTERLEAVING_ITEMS = 4;
 
 /**
- * The INTERLEAVED check: after the final exchange, two items that one replica typed next to each other must still be adjacent, unless
- * an insert targeted that gap. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text
- * Editing", 2023.
+ * The INTERLEAVED check: after the final exchange, two items that one replica typed next to each other must still be
+ * adjacent, unless an insert targeted that gap. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing
+ * Interleaving in Collaborative Text Editing", 2023.
  */
 export function judgeInterleaving(world: World): boolean {
   if (world.operationLog.typed.length < MIN_INTERLEAVING_ITEMS) return true;

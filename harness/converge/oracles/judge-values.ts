@@ -1,6 +1,6 @@
 // Checks a replica's value after each step. The reference model says which operations the replica has applied, and each
-// field's type and conflict rule determine the values that they allow. value-oracles.ts then classifies any mismatch, for example as a
-// lost update.
+// field's type and conflict rule determine the values that they allow. value-oracles.ts then classifies any mismatch,
+// for example as a lost update.
 
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Cell, CellGroup, FieldGroups } from "../schedule/key-pool.ts";
@@ -14,15 +14,16 @@ import { mismatch } from "./value-oracles.ts";
 import { asItems, asPairs, listAncestors, NOTHING, readGroup, readView, unexpectedKey } from "./views.ts";
 
 /**
- * Checks a replica's value against the value that the reference model expects from the operations it has received. Returns false on a
- * failure.
+ * Checks a replica's value against the value that the reference model expects from the operations it has received.
+ * Returns false on a failure.
  */
 export function judge(world: World, region: Region): boolean {
   const { truth } = world;
   const { index } = region;
   const view = region.replica.value();
   const learnt = truth.changeCount[index]!;
-  // Skip the check if an immutable value is the same object as last time, and the replica has received no new operation since.
+  // Skip the check if an immutable value is the same object as last time, and the replica has received no new operation
+  // since.
   const trusting = world.capabilities.immutable && !world.checks.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
@@ -63,8 +64,8 @@ function judgeField(world: World, region: number, field: FieldGroups, view: obje
 }
 
 /**
- * The VANISHED check, for a replica whose exact value is unspecified because messages are missing: data that was visible must stay
- * visible, unless a received operation removed it.
+ * The VANISHED check, for a replica whose exact value is unspecified because messages are missing: data that was
+ * visible must stay visible, unless a received operation removed it.
  */
 function judgeNothingVanished(world: World, { index, view }: Region, before: unknown): boolean {
   for (const group of world.pool.groups) {
@@ -122,21 +123,21 @@ function judgeWithOpen(world: World, region: number, group: CellGroup, shown: un
 }
 
 /**
- * Whether a field's exact value is unpredictable because it supports undo and several replicas wrote to it. An undo can restore what
- * another replica replaced, so only convergence is checked then.
+ * Whether a field's exact value is unpredictable because it supports undo and several replicas wrote to it. An undo can
+ * restore what another replica replaced, so only convergence is checked then.
  */
 const isUnpredictableAfterUndo = ({ truth }: World, { field, cells }: CellGroup): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
 
 /**
- * The limit on operations whose delivery or effect is uncertain. Beyond it, a value is accepted unchecked, because there are 2^n
- * combinations to try.
+ * The limit on operations whose delivery or effect is uncertain. Beyond it, a value is accepted unchecked, because
+ * there are 2^n combinations to try.
  */
 const MAX_UNCERTAIN_OPERATIONS = 8;
 
 /**
- * Whether an unexpected value is explained by operations that the replica may or may not have received, because a message can carry
- * more than required. Tries every subset of those operations (see `ReferenceModel`).
+ * Whether an unexpected value is explained by operations that the replica may or may not have received, because a
+ * message can carry more than required. Tries every subset of those operations (see `ReferenceModel`).
  */
 function isExplainedByUncertainOperations(world: World, region: number, group: CellGroup, shown: unknown): boolean {
   const { truth } = world;
@@ -331,8 +332,8 @@ function judgeUnique(world: World, region: number, cell: Cell, shown: unknown): 
 }
 
 /**
- * Checks a tree: it has no cycles, and shows each known node once, below a parent that a known operation gave it. If concurrent moves
- * conflict, any of them may win. The same holds for an erase and a concurrent move.
+ * Checks a tree: it has no cycles, and shows each known node once, below a parent that a known operation gave it. If
+ * concurrent moves conflict, any of them may win. The same holds for an erase and a concurrent move.
  */
 function judgeTree(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const pairs = asPairs(shown);
@@ -364,9 +365,15 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
   return missing === undefined || fail("LOST-UPDATE", `${label} has ${show(missing)}, which nobody erased`);
 }
 
-/** The reference model of a tree field: the nodes and parents that are valid given the operations that one replica has applied. */
+/**
+ * The reference model of a tree field: the nodes and parents that are valid given the operations that one replica has
+ * applied.
+ */
 class KnownTree {
-  /** Each node's parents: `placed` from all inserts and moves, and `live` only from those that no later operation superseded. */
+  /**
+   * Each node's parents: `placed` from all inserts and moves, and `live` only from those that no later operation
+   * superseded.
+   */
   private readonly placed = new Map<string, string[]>();
   private readonly live = new Map<string, string[]>();
   private readonly erased = new Set<string>();
@@ -392,8 +399,8 @@ class KnownTree {
   }
 
   /**
-   * Lists the parents that a tree node may correctly have. If its parent was erased concurrently, the node may have moved to an
-   * ancestor. If concurrent moves would make a cycle, the CRDT may break the cycle at any node.
+   * Lists the parents that a tree node may correctly have. If its parent was erased concurrently, the node may have
+   * moved to an ancestor. If concurrent moves would make a cycle, the CRDT may break the cycle at any node.
    */
   placesOf(node: string): readonly string[] {
     const live = this.live.get(node) ?? [];

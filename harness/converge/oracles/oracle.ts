@@ -1,5 +1,5 @@
-// The interfaces of the oracles. An oracle is a named correctness check, such as LOST-UPDATE, and its name is the failure's code in
-// reports.
+// The interfaces of the oracles. An oracle is a named correctness check, such as LOST-UPDATE, and its name is the
+// failure's code in reports.
 
 import type { OracleName, Stamp } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
@@ -8,7 +8,8 @@ import type { Field } from "../../contracts/crdt-fields.ts";
  * When a check runs.
  * - `step`: after every step, on the affected replica.
  * - `end`: once per schedule, around the final exchange.
- * - `deep`: like `end`, but slow, so only in a seeded sample of schedules, while shrinking, and with `--zoo` or `--oracles all`.
+ * - `deep`: like `end`, but slow, so only in a seeded sample of schedules, while shrinking, and with `--zoo` or
+ *   `--oracles all`.
  */
 type Tier = "step" | "end" | "deep";
 
@@ -51,7 +52,10 @@ export interface EndViolation extends LawViolation {
   comparedWith?: number;
 }
 
-/** Classifies a mismatch between a replica's value and the reference model, for example as a lost update or a double count. */
+/**
+ * Classifies a mismatch between a replica's value and the reference model, for example as a lost update or a double
+ * count.
+ */
 export interface ValueOracle extends Oracle {
   explains(mismatch: Mismatch): boolean;
 }
@@ -80,7 +84,10 @@ export interface KnownOperation {
 
 export interface Mismatch {
   type: Field["type"];
-  /** The replica's actual value: a register's value, a counter's sum, a list, or ABSENT. For a set element, whether it is present. */
+  /**
+   * The replica's actual value: a register's value, a counter's sum, a list, or ABSENT. For a set element, whether it
+   * is present.
+   */
   shown: unknown;
   /** The values that would be correct. A register with concurrent writes can have several. */
   expected: readonly unknown[];

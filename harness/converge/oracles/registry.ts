@@ -4,8 +4,8 @@ import type { Oracle } from "./oracle.ts";
 import { VALUE_ORACLES } from "./value-oracles.ts";
 
 /**
- * The report text for a CRASH failure. Like the entries of `RUNNER_ORACLES`, it has no check function, because the schedule runner
- * detects the failure itself.
+ * The report text for a CRASH failure. Like the entries of `RUNNER_ORACLES`, it has no check function, because the
+ * schedule runner detects the failure itself.
  */
 const CRASH: Oracle = {
   name: "CRASH",
@@ -161,7 +161,10 @@ const APP_ORACLES: readonly Oracle[] = [
   },
 ];
 
-/** All oracles, in the order in which they run. The first oracle that fails names the failure, so specific oracles come before general ones. */
+/**
+ * All oracles, in the order in which they run. The first oracle that fails names the failure, so specific oracles come
+ * before general ones.
+ */
 export const ORACLES: readonly Oracle[] = [
   CRASH,
   ...CLOCK_ORACLES,

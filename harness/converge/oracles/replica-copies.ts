@@ -6,8 +6,8 @@ import type { World } from "../world/world.ts";
 import type { LawViolation, Oracle } from "./oracle.ts";
 
 /**
- * Provides disposable copies of the replicas, so that merge laws such as idempotence and commutativity can be checked without changing
- * the originals.
+ * Provides disposable copies of the replicas, so that merge laws such as idempotence and commutativity can be checked
+ * without changing the originals.
  */
 export class ReplicaCopies {
   readonly ids: readonly string[];
@@ -15,10 +15,13 @@ export class ReplicaCopies {
   readonly survivesDuplicates: boolean;
   private readonly world: World;
   private readonly contexts: (ReplicaContext | undefined)[] = [];
-  /** Replica copies available for reuse: `unused` are unchanged, and `unusedAfter` have received exactly one message. */
+  /**
+   * Replica copies available for reuse: `unused` are unchanged, and `unusedAfter` have received exactly one message.
+   */
   private readonly unused: (PreparedReplica | undefined)[] = [];
   private readonly unusedAfter: { region: number; message: unknown; replica: PreparedReplica }[] = [];
-  // Cached saves and exported messages. They stay valid, because the original replicas do not change while the merge laws are checked.
+  // Cached saves and exported messages. They stay valid, because the original replicas do not change while the merge
+  // laws are checked.
   private readonly saved: ({ of: unknown } | undefined)[] = [];
   private readonly fullStates: ({ of: unknown } | undefined)[] = [];
   private readonly messages: { encoding: string; from: number; to: number; message: unknown }[] = [];
@@ -35,8 +38,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * Picks two of the adapter's message encodings at random, to limit the cost of checking the merge laws. With `onAllRegions`, returns
-   * all of them.
+   * Picks two of the adapter's message encodings at random, to limit the cost of checking the merge laws. With
+   * `onAllRegions`, returns all of them.
    */
   private sampleEncodings(names: readonly string[]): readonly string[] {
     if (this.onAllRegions || names.length <= 2) return names;
@@ -68,7 +71,10 @@ export class ReplicaCopies {
     return Array.from({ length }, (_, first) => group(first));
   }
 
-  /** Whether a region has applied every operation that it may have received, so that none is waiting for a causal predecessor. */
+  /**
+   * Whether a region has applied every operation that it may have received, so that none is waiting for a causal
+   * predecessor.
+   */
   isSettled(region: number): boolean {
     const { truth } = this.world;
     const { buffered, partial } = this.world.capabilities;
@@ -78,8 +84,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * Whether the replica's `save()` must include every operation that it has received. It need not if the replica is a server that
-   * persists asynchronously, or if it has buffered operations that it does not persist.
+   * Whether the replica's `save()` must include every operation that it has received. It need not if the replica is a
+   * server that persists asynchronously, or if it has buffered operations that it does not persist.
    */
   savesAll(region: number): boolean {
     if (this.world.capabilities.writesLate && region === 0) return false;
@@ -93,7 +99,10 @@ export class ReplicaCopies {
     return unused ?? (yield* wait(replica.fork?.(this.context(region)))) ?? (yield* this.reload(region));
   }
 
-  /** Returns a copy of a region's replica that has received `message`. Returns undefined if there is no message, or it was rejected. */
+  /**
+   * Returns a copy of a region's replica that has received `message`. Returns undefined if there is no message, or it
+   * was rejected.
+   */
   *copyAfter(region: number, message: unknown): Task<PreparedReplica | undefined> {
     if (message === undefined) return undefined;
     const place = this.unusedAfter.findIndex((spare) => spare.region === region && spare.message === message);
@@ -102,7 +111,9 @@ export class ReplicaCopies {
     return (yield* wait(replica.receive(message))) === undefined ? replica : undefined;
   }
 
-  /** Puts a replica copy back into the pool for reuse. The copy must be unchanged, or must have received only `message`. */
+  /**
+   * Puts a replica copy back into the pool for reuse. The copy must be unchanged, or must have received only `message`.
+   */
   giveBack(region: number, replica: PreparedReplica, message?: unknown): void {
     // Do not pool copies of a replica that implements `fork()`, because forking a new one is cheap.
     if (this.world.regions[region]!.replica.fork !== undefined) return;
@@ -140,8 +151,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * Exports the changes that region `to` lacks from region `from`. Returns undefined if there are none, or if the encoding carries
-   * only the sender's own operations and those are not enough.
+   * Exports the changes that region `to` lacks from region `from`. Returns undefined if there are none, or if the
+   * encoding carries only the sender's own operations and those are not enough.
    */
   *message(encoding: string, from: number, to: number): Task<unknown> {
     const known = this.messages.find((each) => each.encoding === encoding && each.from === from && each.to === to);
@@ -164,8 +175,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * Returns the index range of the sender's own operations that the receiver lacks. Returns undefined if it lacks none, or also lacks
-   * operations of other replicas.
+   * Returns the index range of the sender's own operations that the receiver lacks. Returns undefined if it lacks none,
+   * or also lacks operations of other replicas.
    */
   private findMissingOwnRange(from: number, to: number): { from: number; to: number } | undefined {
     const { truth, regions } = this.world;

@@ -5,8 +5,8 @@ import { assertSynchronous } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 
 /**
- * The RIGHTS check for bounded counters: the decrement quotas (rights) held by all regions or in transfer must not exceed the
- * counter's value. That value includes every operation that some region still has.
+ * The RIGHTS check for bounded counters: the decrement quotas (rights) held by all regions or in transfer must not
+ * exceed the counter's value. That value includes every operation that some region still has.
  */
 export function checkRights(world: World, touched: Region): boolean {
   for (const group of world.pool.groups) {
@@ -25,8 +25,8 @@ function checkRightsOf(world: World, touched: Region, group: CellGroup): boolean
   for (let number = 0; number < truth.count; number++) {
     if (truth.cell[number] !== cell) continue;
     const { kind, to, amount } = operations[number]!;
-    // If it is uncertain whether any region still has an operation, count it only if it is an increment. That overestimates the
-    // counter's value, so a correct CRDT never fails this check.
+    // If it is uncertain whether any region still has an operation, count it only if it is an increment. That
+    // overestimates the counter's value, so a correct CRDT never fails this check.
     const isKnown = kind === "increment" ? truth.mayHave : truth.knows;
     if (!regions.some(({ index }) => isKnown.call(truth, index, number))) continue;
     value += truth.amount[number]!;

@@ -75,7 +75,8 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
   // Prefer the explanation that involves fewer increments: one counted twice is more likely than two lost.
   if (twice !== lost) return twice < lost;
   if (twice < Number.POSITIVE_INFINITY) return isGreater;
-  // A counter that is off by a multiple of 2^32 has overflowed. Report that as a lost update, and not as a double count.
+  // A counter that is off by a multiple of 2^32 has overflowed. Report that as a lost update, and not as a double
+  // count.
   return difference % 2 ** 32 !== 0 && isGreater;
 }
 
@@ -133,8 +134,8 @@ const lostUpdate: ValueOracle = {
 };
 
 /**
- * Returns the size of the smallest subset of `deltas` that sums to `difference`, or Infinity if none is found. Only the first 20
- * deltas are tried, to bound the cost.
+ * Returns the size of the smallest subset of `deltas` that sums to `difference`, or Infinity if none is found. Only the
+ * first 20 deltas are tried, to bound the cost.
  */
 function fewestWithSum(difference: number, deltas: readonly number[]): number {
   const fewest = new Map([[0, 0]]);
@@ -147,5 +148,7 @@ function fewestWithSum(difference: number, deltas: readonly number[]): number {
   return fewest.get(difference) ?? Number.POSITIVE_INFINITY;
 }
 
-/** The value oracles, in the order in which they run. The first oracle that explains a wrong value names the failure. */
+/**
+ * The value oracles, in the order in which they run. The first oracle that explains a wrong value names the failure.
+ */
 export const VALUE_ORACLES: readonly ValueOracle[] = [doubleCount, resurrected, addLost, causality, lostUpdate];

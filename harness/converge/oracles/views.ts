@@ -3,7 +3,10 @@ import type { Field } from "../../contracts/crdt-fields.ts";
 import { type CellGroup, FEW_KEYS } from "../schedule/key-pool.ts";
 import type { World } from "../world/world.ts";
 
-/** Reads one field, or one key of a keyed field, from the result of a replica's `value()`. Returns ABSENT if it is missing. */
+/**
+ * Reads one field, or one key of a keyed field, from the result of a replica's `value()`. Returns ABSENT if it is
+ * missing.
+ */
 export function readView(view: unknown, group: CellGroup): unknown {
   if (typeof view !== "object" || view === null) return ABSENT;
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
@@ -25,8 +28,8 @@ export function readGroup(view: object, field: unknown, group: CellGroup): unkno
 }
 
 /**
- * Finds a key that appears in a field although the schedule never used it. Declared keys that still have their initial value are
- * allowed.
+ * Finds a key that appears in a field although the schedule never used it. Declared keys that still have their initial
+ * value are allowed.
  */
 export function unexpectedKey(shown: unknown, groups: readonly CellGroup[], world: World): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
@@ -63,7 +66,10 @@ function hasKey(groups: readonly CellGroup[], key: unknown): boolean {
   return false;
 }
 
-/** Converts a list or set field's value to an array. Returns [] if the field is absent, and undefined if the value has the wrong type. */
+/**
+ * Converts a list or set field's value to an array. Returns [] if the field is absent, and undefined if the value has
+ * the wrong type.
+ */
 export function asItems(shown: unknown): readonly unknown[] | undefined {
   if (Array.isArray(shown)) return shown;
   if (shown === ABSENT) return NOTHING;

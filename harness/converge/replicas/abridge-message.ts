@@ -1,9 +1,12 @@
-// Abridges a message for a failure report. It keeps the values that actions wrote, and sync metadata such as timestamps, cursors and
-// deletion flags.
+// Abridges a message for a failure report. It keeps the values that actions wrote, and sync metadata such as
+// timestamps, cursors and deletion flags.
 import { show } from "../values.ts";
 import { listWrittenValues } from "./copy.ts";
 
-/** Matches field names that usually hold a timestamp or version. A wrong match affects only the report's text, and never the verdict. */
+/**
+ * Matches field names that usually hold a timestamp or version. A wrong match affects only the report's text, and never
+ * the verdict.
+ */
 const STAMP_FIELD = /updat|modif|edited|stamp|clock|lamport|version|revision|^(rev|ts?|at|m?time|hlc)$/i;
 const SYNC_FIELD = /cursor|since|after|seq|offset|ack|delet|remov|tomb|error|^(type|kind|ok)$/i;
 /** The report shows a message unabridged if its text has at most this many characters. */
@@ -34,8 +37,8 @@ export function abridgeMessage(data: unknown): string {
 }
 
 /**
- * Finds the innermost object in `data` that contains `value` and has timestamp or version fields, and formats those fields, as in
- * `updatedAt: 17`.
+ * Finds the innermost object in `data` that contains `value` and has timestamp or version fields, and formats those
+ * fields, as in `updatedAt: 17`.
  */
 export function findStampOf(value: string, data: unknown): string | undefined {
   if (typeof data !== "object" || data === null || !listWrittenValues(data).includes(value)) return undefined;
@@ -47,8 +50,8 @@ export function findStampOf(value: string, data: unknown): string | undefined {
 }
 
 /**
- * Whether a message contains binary or encoded data, in which a text search could miss a written value. UUIDs and plain words do not
- * count as encoded.
+ * Whether a message contains binary or encoded data, in which a text search could miss a written value. UUIDs and plain
+ * words do not count as encoded.
  */
 export function mayHideValues(data: unknown): boolean {
   if (typeof data === "string")

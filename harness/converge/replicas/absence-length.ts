@@ -6,14 +6,14 @@ export const HOUR_MS = 60 * MINUTE_MS;
 export const DAY_MS = 24 * HOUR_MS;
 
 /**
- * The shortest offline period. Ordinary waits are this long too, so a failure that shrinks to it does not depend on being offline for
- * long.
+ * The shortest offline period. Ordinary waits are this long too, so a failure that shrinks to it does not depend on
+ * being offline for long.
  */
 export const SHORTEST_ABSENCE_MS = MINUTE_MS;
 
 /**
- * The offline durations to draw from. The longest is weighted most, because it exceeds the most data retention periods. The others
- * fall between typical periods.
+ * The offline durations to draw from. The longest is weighted most, because it exceeds the most data retention periods.
+ * The others fall between typical periods.
  */
 export const ABSENCE_CHOICES_MS: readonly number[] = [
   3 * HOUR_MS,
@@ -33,8 +33,8 @@ export function formatAbsence(ms: number): string {
 }
 
 /**
- * Lists shorter offline durations for the shrinker to try, shortest first. Repeating this finds the shortest failing duration to
- * within a day, hour or minute.
+ * Lists shorter offline durations for the shrinker to try, shortest first. Repeating this finds the shortest failing
+ * duration to within a day, hour or minute.
  */
 export function listShorterAbsences(ms: number): number[] {
   const lengthsMs = [SHORTEST_ABSENCE_MS, ms / 16, ms / 2, ms * 0.85, ms * 0.97, ms - 1].map(roundAbsenceDown);

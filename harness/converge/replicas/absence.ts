@@ -1,5 +1,5 @@
-// Simulates offline periods of hours, days or months, so that data retention periods end. The offline replica is suspended meanwhile,
-// like a laptop in a drawer.
+// Simulates offline periods of hours, days or months, so that data retention periods end. The offline replica is
+// suspended meanwhile, like a laptop in a drawer.
 
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { DAY_MS, formatAbsence, HOUR_MS, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
@@ -8,30 +8,30 @@ import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import type { AbsenceStep } from "./steps.ts";
 
 /**
- * An offline period ends before `maxOfflineMs`, to leave time for the replica to sync: at 90% of the limit or an hour before it,
- * whichever is later.
+ * An offline period ends before `maxOfflineMs`, to leave time for the replica to sync: at 90% of the limit or an hour
+ * before it, whichever is later.
  */
 const USABLE_SHARE_OF_LIMIT = 0.9;
 const TIME_TO_CATCH_UP_MS = HOUR_MS;
 /**
- * The most timers that a device may fire during a simulated day in which every timer runs at its exact time. That is enough for a cron
- * job that polls each second on a server, or each minute on a replica.
+ * The most timers that a device may fire during a simulated day in which every timer runs at its exact time. That is
+ * enough for a cron job that polls each second on a server, or each minute on a replica.
  */
 const MAX_PUNCTUAL_TIMERS = { server: 200_000, replica: 3_000 };
 /**
- * While a full day is simulated, each device may fire only a limited number of timers. A message is slower to simulate than a timer,
- * so it counts as this many timers for both its sender and its receiver.
+ * While a full day is simulated, each device may fire only a limited number of timers. A message is slower to simulate
+ * than a timer, so it counts as this many timers for both its sender and its receiver.
  */
 const MESSAGE_WEIGHT = 100;
 /**
- * A long offline period is simulated in at most this many jumps of virtual time. A repeating timer fires only once per jump, however
- * short its interval is.
+ * A long offline period is simulated in at most this many jumps of virtual time. A repeating timer fires only once per
+ * jump, however short its interval is.
  */
 const MAX_TIME_JUMPS = 32;
 
 /**
- * Keeps one replica offline for a long time, while the others keep syncing. Returns false if the application's `maxOfflineMs` is too
- * short for that.
+ * Keeps one replica offline for a long time, while the others keep syncing. Returns false if the application's
+ * `maxOfflineMs` is too short for that.
  */
 export async function performAbsence(execution: ScheduleExecution, step: AbsenceStep): Promise<boolean> {
   const { devices, world } = execution;
@@ -48,8 +48,8 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   execution.absenceMs += ms;
   execution.hadPunctualDay = step.hasPunctualDay === true;
   if (ms > SHORTEST_ABSENCE_MS) execution.used.add("absence");
-  // Disable the check for reverted writes, because data may legitimately expire while the replica is offline. The fault-free reference
-  // run waits equally long, and still detects real losses.
+  // Disable the check for reverted writes, because data may legitimately expire while the replica is offline. The
+  // fault-free reference run waits equally long, and still detects real losses.
   execution.singleWriter.disable();
   stepLog?.beginExchange("the others keep syncing, and their timers fire");
   await time.whileSuspended(device.process, () => passTime(execution, ms));
@@ -72,7 +72,9 @@ function limitAbsence({ devices, clockSpanMs }: ScheduleExecution, wantedMs: num
   return Math.floor(Math.min(wantedMs, Math.max(shareMs, maxOfflineMs - TIME_TO_CATCH_UP_MS) - clockSpanMs));
 }
 
-/** Advances virtual time by a long period. The replicas that are online sync at the start, middle and end of the period. */
+/**
+ * Advances virtual time by a long period. The replicas that are online sync at the start, middle and end of the period.
+ */
 export async function passTime(execution: ScheduleExecution, ms: number): Promise<void> {
   const { time } = execution.devices;
   const endNs = time.nowNs + ms * 1e6;
@@ -99,8 +101,8 @@ async function jumpTo(execution: ScheduleExecution, endNs: number, jumpNs: numbe
 }
 
 /**
- * Fires each timer at its exact time, so that jobs scheduled for a time of day run. A replica that exceeds its timer budget is
- * suspended until `endNs`. If the server exceeds its budget, this returns early.
+ * Fires each timer at its exact time, so that jobs scheduled for a time of day run. A replica that exceeds its timer
+ * budget is suspended until `endNs`. If the server exceeds its budget, this returns early.
  * @param spent the timer budget that each device has used
  */
 async function firePunctually(execution: ScheduleExecution, endNs: number, spent: number[]): Promise<void> {

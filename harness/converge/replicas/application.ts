@@ -7,11 +7,17 @@ export interface StateTransfer {
   member: string;
   /** The name that failure reports use for the transferred data, such as `state` or `Yjs update`. */
   displayName: string;
-  /** Checks that the user's `yjs`, `automerge` or `loro` function returns a valid document for a new replica, and throws otherwise. */
+  /**
+   * Checks that the user's `yjs`, `automerge` or `loro` function returns a valid document for a new replica, and throws
+   * otherwise.
+   */
   prepare?(app: unknown): unknown;
   /** Returns the receiver's version, so that the sender can send only the missing changes. */
   version?(app: unknown): unknown;
-  /** Returns a replica's state, to be sent to another replica. The result is a deep copy, so that the two replicas never share an object. */
+  /**
+   * Returns a replica's state, to be sent to another replica. The result is a deep copy, so that the two replicas never
+   * share an object.
+   */
   read(app: unknown, since: unknown): unknown;
   merge(app: unknown, state: unknown): unknown;
   /** True if the state is in a library's binary format. Counterexamples then show the sender's view instead. */
@@ -31,7 +37,10 @@ export interface Application {
   losesMessages: boolean;
   /** True if no such message is dropped, although the definition does not declare a reliable transport. */
   assumesDelivery: boolean;
-  /** Facts about the application from a fault-free run before the search, such as whether it uses timers. Undefined during that run. */
+  /**
+   * Facts about the application from a fault-free run before the search, such as whether it uses timers. Undefined
+   * during that run.
+   */
   profile?: ObservedAppBehavior;
 }
 
@@ -49,19 +58,26 @@ export interface ObservedAppBehavior {
   isAsync: boolean;
   hasTimers: boolean;
   readsClock: boolean;
-  /** The data that a new replica receives before any user action has run, such as a server's seed rows. Undefined if replicas start empty. */
+  /**
+   * The data that a new replica receives before any user action has run, such as a server's seed rows. Undefined if
+   * replicas start empty.
+   */
   initialData: { view: unknown } | undefined;
   /** True if the application's data can change merely because time passes, for example when rows have a TTL. */
   hasExpiringData: boolean;
   /**
-   * True if a device saves the effects of its actions to local storage. If it does not, losing unsent changes in a restart is by
-   * design.
+   * True if a device saves the effects of its actions to local storage. If it does not, losing unsent changes in a
+   * restart is by design.
    */
   persistsData: boolean;
-  /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
+  /**
+   * The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself.
+   */
   messagesPerSync: number;
   /** The actions that changed a view when they ran one at a time. */
   visibleActions: readonly string[];
-  /** Browser APIs that the simulation lacks and the application tried to use, but that did not prevent it from syncing. */
+  /**
+   * Browser APIs that the simulation lacks and the application tried to use, but that did not prevent it from syncing.
+   */
   missingApis: readonly MissingApi[];
 }

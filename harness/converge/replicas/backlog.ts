@@ -1,5 +1,5 @@
-// A backlog: one replica makes many changes before it syncs. Ordinary schedules are too short to fill a page of results or a batch,
-// so they miss a sync that handles only the first one.
+// A backlog: one replica makes many changes before it syncs. Ordinary schedules are too short to fill a page of results
+// or a batch, so they miss a sync that handles only the first one.
 
 import { Random } from "../../core/random-stream.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
@@ -8,7 +8,10 @@ import { deliverPendingMessages } from "./full-sync.ts";
 import { MAX_BASELINE_ACTIONS } from "./history.ts";
 import type { BacklogStep } from "./steps.ts";
 
-/** The actions of a backlog get the step ids after this one. Their ids seed their random numbers and name their unique values. */
+/**
+ * The actions of a backlog get the step ids after this one. Their ids seed their random numbers and name their unique
+ * values.
+ */
 const FIRST_ACTION_ID = 10_000;
 
 /** Repeats one action on one replica. Messages stay in flight, unless the action waits for a response. */
@@ -19,7 +22,8 @@ export async function performBacklog(execution: ScheduleExecution, step: Backlog
   const count = Math.min(step.count, application.definition.maxBacklog ?? step.count);
   const device = execution.find(region);
   const random = new Random().seed(step.id, 0);
-  // Reading the view after each action takes quadratic time. Only the comparison with a sequential baseline needs those views.
+  // Reading the view after each action takes quadratic time. Only the comparison with a sequential baseline needs those
+  // views.
   const isLarge = count > MAX_BASELINE_ACTIONS;
   if (isLarge) {
     execution.used.add("backlog");

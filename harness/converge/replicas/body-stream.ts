@@ -9,7 +9,10 @@ export interface BodySink {
   end(isComplete: boolean): void;
 }
 
-/** Buffers chunks until a reader is attached. Unlike Node's and the web's streams, it is synchronous, so a chunk is sent in the step that wrote it. */
+/**
+ * Buffers chunks until a reader is attached. Unlike Node's and the web's streams, it is synchronous, so a chunk is sent
+ * in the step that wrote it.
+ */
 export class BodyStream implements BodySink {
   private readonly chunks: Uint8Array[] = [];
   private readonly onCancel: () => void;

@@ -1,7 +1,11 @@
-// Compares a view with the views of several baseline runs, ignoring parts that vary between those runs, such as timestamps and random ids.
+// Compares a view with the views of several baseline runs, ignoring parts that vary between those runs, such as
+// timestamps and random ids.
 import { same, show } from "../values.ts";
 
-/** Whether a replica's view differs from the expected views (`samples`). Parts that vary between the samples, such as timestamps, are ignored. */
+/**
+ * Whether a replica's view differs from the expected views (`samples`). Parts that vary between the samples, such as
+ * timestamps, are ignored.
+ */
 export function differsFromAll(view: unknown, samples: readonly unknown[]): boolean {
   const [first] = samples;
   if (samples.some((sample) => same(view, sample))) return false;
@@ -25,7 +29,10 @@ function recordDiffersFromSamples(record: FieldMap, samples: readonly FieldMap[]
   return [...common].some(fieldDiffers) || listDiffersFromSamples(listOthers(record), samples.map(listOthers));
 }
 
-/** Compares lists by how often each value occurs. Order is ignored, because lists are often sorted by timestamps or random ids. */
+/**
+ * Compares lists by how often each value occurs. Order is ignored, because lists are often sorted by timestamps or
+ * random ids.
+ */
 function listDiffersFromSamples(items: readonly unknown[], samples: readonly (readonly unknown[])[]): boolean {
   const { length } = samples[0]!;
   if (samples.some((sample) => sample.length !== length)) return false;
@@ -62,8 +69,8 @@ const toMap = (record: object): FieldMap =>
   new Map(record instanceof Map ? Array.from(record, ([key, value]) => [show(key), value]) : Object.entries(record));
 
 /**
- * Splits a value into parts that can be compared separately: an object by key, and an array of rows by index. An array of primitives
- * is not split, because its indexes are not stable.
+ * Splits a value into parts that can be compared separately: an object by key, and an array of rows by index. An array
+ * of primitives is not split, because its indexes are not stable.
  */
 export function splitByKeyOrIndex(value: unknown): FieldMap {
   if (isRecord(value)) return toMap(value);

@@ -1,6 +1,10 @@
-// Deep copies of views and messages. `structuredClone` is unsuitable: it drops class methods, rejects proxies, and is slow.
+// Deep copies of views and messages. `structuredClone` is unsuitable: it drops class methods, rejects proxies, and is
+// slow.
 
-/** Deep copies check for circular references only from this nesting depth on, because tracking every object would double their time. */
+/**
+ * Deep copies check for circular references only from this nesting depth on, because tracking every object would double
+ * their time.
+ */
 const MIN_DEPTH_FOR_CYCLE_CHECK = 32;
 
 /** A deep copy in which class instances keep their methods. */
@@ -31,7 +35,8 @@ function copyObject(value: object, usesJson: boolean, depth: number, ancestors: 
     if (ArrayBuffer.isView(value) || CLONEABLE_CLASSES.some((type) => value instanceof type))
       return structuredClone(value);
     if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
-    // Copy an iterable that has no own properties, such as a library's list class, as an array. Otherwise any two of them would compare as equal.
+    // Copy an iterable that has no own properties, such as a library's list class, as an array. Otherwise any two of
+    // them would compare as equal.
     if (usesJson && Symbol.iterator in value && Object.keys(value).length === 0)
       return Array.from(value as Iterable<unknown>, inner);
     if (usesJson && value instanceof Promise) throw new TypeError("the view contains a promise. Await it in view()");
@@ -52,15 +57,18 @@ export function listKeysAndPrimitives(value: unknown, leaves: unknown[] = []): u
   return leaves;
 }
 
-/** Lists the unique strings ("v1", "v2", ...) that `pick.fresh()` generated and a view contains, even inside longer strings or in upper case. */
+/**
+ * Lists the unique strings ("v1", "v2", ...) that `pick.fresh()` generated and a view contains, even inside longer
+ * strings or in upper case.
+ */
 export const listGeneratedStrings = (view: unknown): string[] =>
   listKeysAndPrimitives(view).flatMap(
     (leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || [],
   );
 
 /**
- * Matches the unique values ("v1", "v2", ...) that test actions write. Only whole words match, because random ids and paths such as
- * `/api/v1` look similar.
+ * Matches the unique values ("v1", "v2", ...) that test actions write. Only whole words match, because random ids and
+ * paths such as `/api/v1` look similar.
  */
 export const WRITTEN_VALUE = /(?<![\w/+-])v\d+(-\d+)?\b/g;
 

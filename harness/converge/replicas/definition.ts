@@ -161,7 +161,8 @@ function findSyncOptionProblem(definition: ReplicasDefinition): OptionProblem | 
       "repeatsRequests",
       "`repeatsRequests` needs a `server`. Messages from `send` are duplicated even without this option.",
     ];
-  // An application may define only one way to sync. `server` and `receive` count as the same one, because a server may push messages to its clients.
+  // An application may define only one way to sync. `server` and `receive` count as the same one, because a server may
+  // push messages to its clients.
   const own = definition.server ? "server" : "receive";
   const [way, other] = (["yjs", "automerge", "loro", "state", own] as const).filter((member) => definition[member]);
   if (way === undefined)

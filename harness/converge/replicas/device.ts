@@ -10,12 +10,15 @@ import type { ReplicaProcess } from "./time.ts";
 export interface ApplicationCall {
   /** The name of the called function: a `defineReplicas` option, an action, or a server method. */
   name: string;
-  /** The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
+  /**
+   * The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it
+   * continues.
+   */
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
   /**
-   * Repeats this call on `app`, without recording it, to test whether an exception was caused by clock skew. `app` may have restarted
-   * since.
+   * Repeats this call on `app`, without recording it, to test whether an exception was caused by clock skew. `app` may
+   * have restarted since.
    */
   repeat?: ((app: unknown) => unknown) | undefined;
   onResult?(value: unknown): void;
@@ -48,7 +51,10 @@ export class Device {
   lostRequests = 0;
   answeredRequests = 0;
   hasReceived = false;
-  /** True once a device has been offline, or has had a failed request or a closed socket. A correct application may throw from then on. */
+  /**
+   * True once a device has been offline, or has had a failed request or a closed socket. A correct application may
+   * throw from then on.
+   */
   hadConnectionFault = false;
   /** True once a device has got a 503 response. Parsing that response may throw any kind of error. */
   hadGatewayError = false;
@@ -84,8 +90,8 @@ export class Device {
   }
 
   /**
-   * Schedules a call into the application, to run when virtual time next advances. To test a race condition, `second` starts shortly
-   * after `call`.
+   * Schedules a call into the application, to run when virtual time next advances. To test a race condition, `second`
+   * starts shortly after `call`.
    * @param turns the delay between the two calls, in microtasks (see MAX_MICROTASK_DELAY for longer delays)
    */
   start(call: ApplicationCall, second?: ApplicationCall, turns = 0): void {
@@ -105,7 +111,10 @@ export class Device {
     return own.sort((one, other) => one.atNs - other.atNs)[0];
   }
 
-  /** Starts an application call shortly after `timer` fires. `prepare` builds the call only at that moment, because the application may clear the timer first. */
+  /**
+   * Starts an application call shortly after `timer` fires. `prepare` builds the call only at that moment, because the
+   * application may clear the timer first.
+   */
   startAfter(timer: VirtualEvent, prepare: () => ApplicationCall | undefined, turns: number): void {
     const { run } = timer;
     timer.run = () => {

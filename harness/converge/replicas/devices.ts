@@ -21,21 +21,33 @@ import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 import { WebTraffic } from "./web-traffic.ts";
 
-/** Thrown to abort the current schedule. The error has no details, because the failure is already stored in `World.failure`. */
+/**
+ * Thrown to abort the current schedule. The error has no details, because the failure is already stored in
+ * `World.failure`.
+ */
 export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
-/** Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers stay pending. */
+/**
+ * Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers
+ * stay pending.
+ */
 export const SHORT_TIMER_NS = 20e6;
 /**
- * A drift guard must accept every clock skew up to `maxClockSkewMs`, less this margin. Actions take no time here, so a clock that adds
- * 1 ms for each write can run a little ahead of its wall clock.
+ * A drift guard must accept every clock skew up to `maxClockSkewMs`, less this margin. Actions take no time here, so a
+ * clock that adds 1 ms for each write can run a little ahead of its wall clock.
  */
 export const SKEW_MARGIN_MS = 100;
-/** The longest simulated storage delay. An async `view()` that is still pending after it is assumed to be waiting for a sync. */
+/**
+ * The longest simulated storage delay. An async `view()` that is still pending after it is assumed to be waiting for a
+ * sync.
+ */
 const MAX_STORAGE_DELAY_NS = 1e9;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
 const MAX_EVENTS_BEFORE_HANG = 10_000;
-/** Before the search, a call that is stuck in virtual time gets this much real time to finish, because it may be loading a module. */
+/**
+ * Before the search, a call that is stuck in virtual time gets this much real time to finish, because it may be loading
+ * a module.
+ */
 const REAL_IO_TIMEOUT_MS = 3_000;
 const REAL_IO_POLL_MS = 10;
 
@@ -47,7 +59,10 @@ const FAILURE_CODE_BY_CHECK: ReadonlyMap<string, string> = new Map([
 const RANDOM_THREAD_ID = randomBytes(4).toString("hex");
 let scheduleCount = 0;
 
-/** Returns a replica's id. Index 0 is "server" if there is one, and the replica that joins at the end of a test is "new". */
+/**
+ * Returns a replica's id. Index 0 is "server" if there is one, and the replica that joins at the end of a test is
+ * "new".
+ */
 export const getReplicaId = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
   hasServer && index === 0 ? "server" : (listRegionIds(adapter)[index] ?? "new");
 
@@ -59,8 +74,8 @@ export const isProgrammingError = (error: unknown): boolean =>
 export type LoadFunctionName = "load" | "loadServer" | "restoreServer";
 
 /**
- * An application call that threw while the replicas' clocks were skewed. drift-guard.ts later decides whether it was a deliberate
- * rejection or a crash.
+ * An application call that threw while the replicas' clocks were skewed. drift-guard.ts later decides whether it was a
+ * deliberate rejection or a crash.
  */
 export interface Refusal {
   /** The index of the replica, and its wall clock when the call threw. */
@@ -78,20 +93,23 @@ export class DeviceCluster implements DeviceObserver {
   readonly network: Network;
   readonly web: WebTraffic;
   /**
-   * Simulates network latency on the wall clocks. Undefined if the definition has no `environment`, in which case messages take no
-   * time.
+   * Simulates network latency on the wall clocks. Undefined if the definition has no `environment`, in which case
+   * messages take no time.
    */
   readonly latency: Latency | undefined;
   readonly all: Device[] = [];
-  /** All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch up with. */
+  /**
+   * All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch
+   * up with.
+   */
   readonly broadcasts: [from: number, letter: MessagePayload][] = [];
   hasAddressedMessages = false;
   isAsync = false;
   /** How many times the application has rejected a message or action because a replica's clock was too far off. */
   driftRefusals = 0;
   /**
-   * The calls that threw under clock skew, and that the final exchange will not retry. drift-guard.ts retries them with correct
-   * clocks.
+   * The calls that threw under clock skew, and that the final exchange will not retry. drift-guard.ts retries them with
+   * correct clocks.
    */
   readonly refusals: Refusal[] = [];
   /** The first unexpected exception from the application, and the call that threw it. */
@@ -111,8 +129,8 @@ export class DeviceCluster implements DeviceObserver {
     this.application = world.adapter.application!;
     this.stepLog = stepLog;
     this.network = new Network(world);
-    // Disable the HTTP cache in fault-free reference runs. They define the correct result, and their frozen clocks would never expire
-    // a stale response.
+    // Disable the HTTP cache in fault-free reference runs. They define the correct result, and their frozen clocks
+    // would never expire a stale response.
     this.web = new WebTraffic(this, role === "judged" && world.options.hasHttpCache !== false);
     this.latency = this.application.definition.environment && new Latency(world);
   }
@@ -169,7 +187,10 @@ export class DeviceCluster implements DeviceObserver {
     return device;
   }
 
-  /** Completes the WebSocket handshakes that a device began at startup, because a real user would not act before they finish. */
+  /**
+   * Completes the WebSocket handshakes that a device began at startup, because a real user would not act before they
+   * finish.
+   */
   private async openSockets({ index }: Device): Promise<void> {
     const { network, time } = this;
     for (const type of ["open", "accept"]) {
@@ -204,8 +225,8 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Records an exception that the application caught. If it shows that the simulated device lacks a global or a module, the run ends
-   * with a usage error, because the application is not at fault.
+   * Records an exception that the application caught. If it shows that the simulated device lacks a global or a module,
+   * the run ends with a usage error, because the application is not at fault.
    */
   noteCaughtError(error: unknown): void {
     const { environment, path } = this.application;
@@ -232,8 +253,8 @@ export class DeviceCluster implements DeviceObserver {
       device.start(call);
       await this.complete(device, call);
     }
-    // Fire the replica's remaining short timers before it stops. A library may share one task queue between all replicas, and that
-    // queue would block forever on a timer that never fires.
+    // Fire the replica's remaining short timers before it stops. A library may share one task queue between all
+    // replicas, and that queue would block forever on a timer that never fires.
     if (this.time.hadTimers) await this.settle();
     for (const request of device.requests) request.settle = undefined;
     process.end();
@@ -254,8 +275,9 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Like `callAndWait`, but gives priority to the call's own timers and requests, so that a sync in progress stays unfinished and
-   * faults can still hit it. Returns undefined, and leaves the call pending, if it is blocked by that sync.
+   * Like `callAndWait`, but gives priority to the call's own timers and requests, so that a sync in progress stays
+   * unfinished and faults can still hit it. Returns undefined, and leaves the call pending, if it is blocked by that
+   * sync.
    */
   async callBesideSync(device: Device, name: string, run: () => unknown): Promise<{ result: unknown } | undefined> {
     const { time, world, network } = this;
@@ -291,7 +313,10 @@ export class DeviceCluster implements DeviceObserver {
     return outcome;
   }
 
-  /** Delivers the device's requests and responses, and fires timers, until the call finishes. Returns false if the call hangs. */
+  /**
+   * Delivers the device's requests and responses, and fires timers, until the call finishes. Returns false if the call
+   * hangs.
+   */
   async complete(device: Device, call: ApplicationCall): Promise<boolean> {
     const { time, network, world } = this;
     const isOpen = () => device.calls.includes(call);
@@ -342,7 +367,8 @@ export class DeviceCluster implements DeviceObserver {
         });
       return;
     }
-    // Ignore an injected NetworkError that an application call rethrows to its caller. Outside a call, it is an unhandled rejection that would crash Node.
+    // Ignore an injected NetworkError that an application call rethrows to its caller. Outside a call, it is an
+    // unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
@@ -351,14 +377,14 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Whether an exception may be a client's legitimate reaction to a network fault. Uncaught exceptions qualify only in a browser,
-   * because they would crash Node.
+   * Whether an exception may be a client's legitimate reaction to a network fault. Uncaught exceptions qualify only in
+   * a browser, because they would crash Node.
    */
   private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
     const { environment } = this.application.definition;
     if (!environment || device.index === 0 || (isProgrammingError(error) && !device.hadGatewayError)) return false;
-    // Without a fault, only `sync()` may throw, and only while a request is pending: the application may refuse to run two syncs
-    // concurrently.
+    // Without a fault, only `sync()` may throw, and only while a request is pending: the application may refuse to run
+    // two syncs concurrently.
     if (!device.hadConnectionFault) return call?.role === "sync" && device.requests.length > 0;
     return call?.role === "action" || call?.role === "sync" || (environment === "browser" && call?.role !== "member");
   }
@@ -445,8 +471,8 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Whether an error could be a deliberate rejection of clock drift. An uncaught error in background work qualifies only in a
-   * browser, because in Node it would crash the process.
+   * Whether an error could be a deliberate rejection of clock drift. An uncaught error in background work qualifies
+   * only in a browser, because in Node it would crash the process.
    */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
     const { regions, latestMs } = this.world;
@@ -458,8 +484,8 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Records a call that threw under clock skew, to retry it later with correct clocks. Syncs and redelivered messages are not queued,
-   * because the final exchange retries them anyway.
+   * Records a call that threw under clock skew, to retry it later with correct clocks. Syncs and redelivered messages
+   * are not queued, because the final exchange retries them anyway.
    */
   private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
     const { coverage } = this.world;
@@ -546,7 +572,8 @@ export class DeviceCluster implements DeviceObserver {
       throw new TypeError("send() needs a `receive` function to handle the message");
     if (this.isCutOff(device)) return;
     const payload: MessagePayload = { kind: "message", body: copyMessage(message) };
-    // When `send` is used as an event listener, its second argument can be anything. Only a string is treated as a receiver.
+    // When `send` is used as an event listener, its second argument can be anything. Only a string is treated as a
+    // receiver.
     const isForAll = typeof to !== "string" || (world.hasServer && device.index > 0);
     const ids = Array.from({ length: Math.max(world.regions.length, this.all.length) }, (_, index) =>
       getReplicaId(index, world),
@@ -583,7 +610,8 @@ export class DeviceCluster implements DeviceObserver {
 
   private makeApi(device: Device, path: readonly string[]): unknown {
     const call = (...args: unknown[]) => this.sendRequest(device, { path, settle: undefined }, args);
-    // These properties are not remote methods: `await` reads `then`, JSON.stringify reads `toJSON`, and functions need `bind` and `call`.
+    // These properties are not remote methods: `await` reads `then`, JSON.stringify reads `toJSON`, and functions need
+    // `bind` and `call`.
     const isLocal = (key: string) => key === "then" || key === "toJSON" || (path.length > 0 && key in call);
     return new Proxy(call, {
       get: (_, key) =>

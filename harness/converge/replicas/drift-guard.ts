@@ -1,12 +1,12 @@
-// Distinguishes crashes from drift guards, which deliberately throw on a timestamp too far ahead of the local clock. A guarded call
-// succeeds when it is retried with synchronized clocks.
+// Distinguishes crashes from drift guards, which deliberately throw on a timestamp too far ahead of the local clock. A
+// guarded call succeeds when it is retried with synchronized clocks.
 import type { ApplicationCall } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, type Refusal } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 
 /**
- * Retries the calls that threw under clock skew, and reports a crash if one throws again. No view may be checked afterwards, because
- * the real application would not have retried them.
+ * Retries the calls that threw under clock skew, and reports a crash if one throws again. No view may be checked
+ * afterwards, because the real application would not have retried them.
  */
 export async function confirmDriftGuards(execution: ScheduleExecution): Promise<void> {
   for (const refusal of execution.devices.refusals.splice(0)) {
@@ -16,8 +16,8 @@ export async function confirmDriftGuards(execution: ScheduleExecution): Promise<
 }
 
 /**
- * After divergence, redelivers the first rejected message with the receiver's clock set back to the time of the rejection. If it is
- * accepted, clock skew was not the cause, so the original exception is reported as a crash.
+ * After divergence, redelivers the first rejected message with the receiver's clock set back to the time of the
+ * rejection. If it is accepted, clock skew was not the cause, so the original exception is reported as a crash.
  */
 export async function ruleOutOtherCause(execution: ScheduleExecution): Promise<void> {
   const { devices, world } = execution;

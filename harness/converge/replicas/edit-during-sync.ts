@@ -1,6 +1,6 @@
-// The LOST-DURING-SYNC check: an edit that survives when made just before or just after a sync must also survive when made during the
-// sync. The check reruns the schedule with each of the three timings. A design in which the server wins conflicts therefore passes,
-// because it also drops the edit made just before the sync.
+// The LOST-DURING-SYNC check: an edit that survives when made just before or just after a sync must also survive when
+// made during the sync. The check reruns the schedule with each of the three timings. A design in which the server wins
+// conflicts therefore passes, because it also drops the edit made just before the sync.
 import { same, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -13,13 +13,13 @@ import { beginControlRun } from "./sequential-baseline.ts";
 import { type ActionStep, DELIVER_ALL_MESSAGES } from "./steps.ts";
 
 /**
- * The check for edits lost during a sync runs only on schedules with at most this many actions, because it reruns the whole schedule
- * several times.
+ * The check for edits lost during a sync runs only on schedules with at most this many actions, because it reruns the
+ * whole schedule several times.
  */
 const MAX_ACTIONS = 6;
 /**
- * How many reruns must all lose an edit before the loss is reported. Each rerun uses different random numbers and clocks. If random
- * ids or times decide a conflict, one rerun in four loses the edit by chance.
+ * How many reruns must all lose an edit before the loss is reported. Each rerun uses different random numbers and
+ * clocks. If random ids or times decide a conflict, one rerun in four loses the edit by chance.
  */
 const TRIALS = { plain: 2, withTimeOrRandom: 10 };
 /** The step id of the syncs appended to each rerun. It is too large to collide with a generated step's id. */
@@ -56,7 +56,10 @@ export async function checkEditDuringSync(execution: ScheduleExecution): Promise
   world.failure!.expectedViews = expectedViews;
 }
 
-/** Whether a value that the action wrote appears anywhere in the view. A conflict copy counts, because the user can still see it. */
+/**
+ * Whether a value that the action wrote appears anywhere in the view. A conflict copy counts, because the user can
+ * still see it.
+ */
 const showsWrittenValue = (view: unknown, { choices }: ActionRecord): boolean =>
   listGeneratedStrings(view).some((value) => choices.fresh.includes(value));
 
@@ -64,8 +67,8 @@ const showsWrittenValue = (view: unknown, { choices }: ActionRecord): boolean =>
 type Outcome = { view: unknown } | undefined;
 
 /**
- * Reruns an edit before, during and after a sync. If only the edit during the sync is lost, returns the "after" result as the expected
- * one.
+ * Reruns an edit before, during and after a sync. If only the edit during the sync is lost, returns the "after" result
+ * as the expected one.
  */
 async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) => Promise<Outcome>): Promise<Outcome> {
   const isTraceable = showsWrittenValue(edit.after!.view, edit);
@@ -76,16 +79,16 @@ async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) 
   const after = await run("after");
   if (!after) return undefined;
   if (isTraceable) return showsWrittenValue(after.view, edit) ? after : undefined;
-  // Some edits, such as deletions, write no unique value to look for. Such an edit is lost if the final view equals that of a run
-  // without the edit.
+  // Some edits, such as deletions, write no unique value to look for. Such an edit is lost if the final view equals
+  // that of a run without the edit.
   const never = same(before.view, after.view) ? await run("never") : undefined;
   return never && same(never.view, during.view) ? after : undefined;
 }
 
 /**
- * Builds variants of the schedule in which the last edit comes before, during or after the sync that it interrupted, or is omitted.
- * Returns undefined if no sync was running, or if other steps overlapped it, because another replica's write could then legitimately
- * win.
+ * Builds variants of the schedule in which the last edit comes before, during or after the sync that it interrupted, or
+ * is omitted. Returns undefined if no sync was running, or if other steps overlapped it, because another replica's
+ * write could then legitimately win.
  */
 function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<Timing, RecordedStep[]> | undefined {
   const { region, id } = edit.step;
@@ -99,8 +102,8 @@ function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<
     ((step.event === "sync" || step.event === "arrive") && [step.region, step.to].includes(region));
   if (!start.every(belongsToSync)) return undefined;
   const action: ActionStep = { ...edit.step, picks: edit.choices.made };
-  // Each rerun of the schedule gets two syncs: one to finish the sync that the edit interrupted, and one to upload the edit before
-  // any other replica syncs.
+  // Each rerun of the schedule gets two syncs: one to finish the sync that the edit interrupted, and one to upload the
+  // edit before any other replica syncs.
   const sync: RecordedStep = {
     event: "sync",
     id: CONTROL_STEP_ID,

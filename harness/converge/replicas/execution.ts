@@ -1,10 +1,11 @@
-// Executes one schedule (a test case of actions, syncs and faults) on a `defineReplicas` application. `ScheduleExecution` owns the
-// schedule's replicas (`DeviceCluster`), its record of user actions (`ActionHistory`), and the check for reverted writes
-// (`SingleWriterCheck`).
+// Executes one schedule (a test case of actions, syncs and faults) on a `defineReplicas` application.
+// `ScheduleExecution` owns the schedule's replicas (`DeviceCluster`), its record of user actions (`ActionHistory`), and
+// the check for reverted writes (`SingleWriterCheck`).
 //
-// run-schedule.ts drives it: `begin` starts the replicas, and `perform` runs each step. Steps call `settle`, which runs the pending
-// application code in virtual time, then reads and checks the views that may have changed. After the last step, full-sync.ts syncs all
-// replicas and checks that they converge. The first failure is stored in `World.failure`, and aborts the schedule.
+// run-schedule.ts drives it: `begin` starts the replicas, and `perform` runs each step. Steps call `settle`, which runs
+// the pending application code in virtual time, then reads and checks the views that may have changed. After the last
+// step, full-sync.ts syncs all replicas and checks that they converge. The first failure is stored in `World.failure`,
+// and aborts the schedule.
 import { formatDurationMs } from "../../core/config/units.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
@@ -26,22 +27,28 @@ import type { StepLog } from "./step-log.ts";
 import type { ActionStep, CallDuringDelivery, ConcurrentCall } from "./steps.ts";
 import { andThen } from "./transfers.ts";
 
-/** A step that lets time pass stops after firing this many timers, so that a short `setInterval` cannot use up the time budget. */
+/**
+ * A step that lets time pass stops after firing this many timers, so that a short `setInterval` cannot use up the time
+ * budget.
+ */
 const MAX_TIMERS_FIRED_PER_WAIT = 100;
 /**
- * The most timers to fire while waiting for a replica to send a message. That is enough for a minute of animation frames on each of
- * five devices.
+ * The most timers to fire while waiting for a replica to send a message. That is enough for a minute of animation
+ * frames on each of five devices.
  */
 const MAX_TIMERS_BEFORE_MESSAGE = 20_000;
 /**
- * To race two messages, the second is delivered while the first one's handler awaits a timer. Only timers that are due within this
- * time are considered.
+ * To race two messages, the second is delivered while the first one's handler awaits a timer. Only timers that are due
+ * within this time are considered.
  */
 const MAX_HANDLER_WAIT_NS = 1e9;
 
 /** Devices start this far apart, because some libraries derive their ids from the start time. */
 const DEVICE_START_GAP_MS = 1_003;
-/** Before a device restarts, its timers that are due within this time fire, so that a debounced save reaches the storage. */
+/**
+ * Before a device restarts, its timers that are due within this time fire, so that a debounced save reaches the
+ * storage.
+ */
 const SAVE_DELAY_NS = 2.1e9;
 
 export class ScheduleExecution {
@@ -52,13 +59,19 @@ export class ScheduleExecution {
   readonly history = new ActionHistory();
   /** The names of the actions and faults that have occurred so far in this schedule. */
   readonly used = new Set<string>();
-  /** The regions that have run an action (`writers`), and whether any action began during another call (`hasActedWhileBusy`). */
+  /**
+   * The regions that have run an action (`writers`), and whether any action began during another call
+   * (`hasActedWhileBusy`).
+   */
   readonly writers = new Set<number>();
   hasActedWhileBusy = false;
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
-  /** The steps so far that were not no-ops. Each lists the replicas that were in the middle of a sync when the step began. */
+  /**
+   * The steps so far that were not no-ops. Each lists the replicas that were in the middle of a sync when the step
+   * began.
+   */
   readonly trail: { step: RecordedStep; syncing: readonly Device[] }[] = [];
   /** The total time that replicas have spent in long offline periods during this schedule. */
   absenceMs = 0;
@@ -66,13 +79,18 @@ export class ScheduleExecution {
   hadPunctualDay = false;
   /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
-  /** The wall clock time at which any replica's visible data last changed, used to measure how long convergence takes. */
+  /**
+   * The wall clock time at which any replica's visible data last changed, used to measure how long convergence takes.
+   */
   changedAtMs = 0;
-  /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
+  /**
+   * True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to
+   * any step.
+   */
   isIdle = false;
   /**
-   * The `performance.now()` time at which to abandon this schedule. An abandoned schedule does not count as tested. The schedule's
-   * baseline reruns share this object.
+   * The `performance.now()` time at which to abandon this schedule. An abandoned schedule does not count as tested. The
+   * schedule's baseline reruns share this object.
    */
   deadline: { atMs: number; wasMissed: boolean } | undefined;
   /** True during a large backlog, in which the views are not read. */
@@ -80,12 +98,17 @@ export class ScheduleExecution {
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
   private earliestMs: number;
-  /** The number of timers that the current step may still fire. Undefined means all that are due within SHORT_TIMER_NS. */
+  /**
+   * The number of timers that the current step may still fire. Undefined means all that are due within SHORT_TIMER_NS.
+   */
   private timersLeft: number | undefined;
   private hasLimitedTimers = false;
   private backup: { saved: unknown } | undefined;
 
-  /** @param role "baseline" for a run that only computes the expected results for another run, so that its own results are not checked */
+  /**
+   * @param role "baseline" for a run that only computes the expected results for another run, so that its own results
+   * are not checked
+   */
   constructor(world: World, stepLog: StepLog | undefined, role: "judged" | "baseline" = "judged") {
     this.world = world;
     this.role = role;
@@ -107,7 +130,10 @@ export class ScheduleExecution {
     this.devices.latency?.beginMillisecond();
   }
 
-  /** Calls `view()` on every replica again. After a clock change, time-dependent data can differ even though no replica code has run. */
+  /**
+   * Calls `view()` on every replica again. After a clock change, time-dependent data can differ even though no replica
+   * code has run.
+   */
   readViews(): Promise<true> {
     for (const { process } of this.devices.replicas) process.hasRun = true;
     return this.settle();
@@ -146,7 +172,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Whether an action that changed nothing is really a no-op, and not a write deferred to a pending timer. That requires:
+   * Whether an action that changed nothing is really a no-op, and not a write deferred to a pending timer. That
+   * requires:
    * - Another call of the same action has taken effect immediately.
    * - This call has started no timer.
    * - Holdfast starts the syncs. Otherwise a timer could still upload a change that the view does not show.
@@ -163,8 +190,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Performs one step. Full syncs, backlogs and long offline periods are handled by `performStep` instead. Returns false if the step was a
-   * no-op.
+   * Performs one step. Full syncs, backlogs and long offline periods are handled by `performStep` instead. Returns
+   * false if the step was a no-op.
    * @throws StaleStep if the step uses an action or option that the application no longer has
    */
   perform(step: RecordedStep): boolean | Promise<boolean> {
@@ -182,7 +209,10 @@ export class ScheduleExecution {
     return hadEffect;
   }
 
-  /** Fires the next timer if it is due within SHORT_TIMER_NS. Returns false if none is, or if the step has reached its timer limit. */
+  /**
+   * Fires the next timer if it is due within SHORT_TIMER_NS. Returns false if none is, or if the step has reached its
+   * timer limit.
+   */
   private async fireShortTimer(): Promise<boolean> {
     const { time, all, stepLog } = this.devices;
     const atNs = time.nextTimerNs();
@@ -222,7 +252,10 @@ export class ScheduleExecution {
     }
   }
 
-  /** Runs the scheduled application calls, then calls `view()` and `check()` on each replica whose state may have changed. */
+  /**
+   * Runs the scheduled application calls, then calls `view()` and `check()` on each replica whose state may have
+   * changed.
+   */
   async settle(): Promise<true> {
     const { devices, world } = this;
     const { definition } = devices.application;
@@ -230,7 +263,8 @@ export class ScheduleExecution {
     await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
     for (const device of devices.onlineReplicas) {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
-      // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
+      // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call,
+      // which would end the race under test early.
       if (!device.process.hasRun || device.isBusy || this.skipsViews) continue;
       const read = () => this.readView(device);
       const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0;
@@ -277,7 +311,10 @@ export class ScheduleExecution {
     return judgeMerge ? this.settle().then(judgeMerge) : this.settle();
   }
 
-  /** Reads a replica's state in order to send it. Exporting a Yjs, Automerge or Loro document changes nothing, so `view()` need not be called again afterwards. */
+  /**
+   * Reads a replica's state in order to send it. Exporting a Yjs, Automerge or Loro document changes nothing, so
+   * `view()` need not be called again afterwards.
+   */
   private async read(device: Device, run: () => unknown): Promise<unknown> {
     const { hasRun } = device.process;
     const result = await this.devices.callAndWait(device, "state", run);
@@ -289,7 +326,8 @@ export class ScheduleExecution {
     this.changes++;
     this.changedAtMs = this.devices.all[0]!.process.wallMs();
     if (this.actions === 0 || this.world.hasChanged) return;
-    // Record that the test changed data, since a test without changes proves nothing. Receiving the server's seed data does not count.
+    // Record that the test changed data, since a test without changes proves nothing. Receiving the server's seed data
+    // does not count.
     this.world.hasChanged =
       this.devices.application.profile?.initialData === undefined ||
       ["action", "backlog"].includes(this.step?.event ?? "");
@@ -309,7 +347,10 @@ export class ScheduleExecution {
       world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);
   }
 
-  /** Runs one of the user's actions. To repeat an earlier run of the action, pass that run's random choices as `original`. */
+  /**
+   * Runs one of the user's actions. To repeat an earlier run of the action, pass that run's random choices as
+   * `original`.
+   */
   async act(step: ActionStep, original?: ArgumentPicker): Promise<boolean> {
     const { devices, singleWriter, world, history } = this;
     const { definition, actions } = devices.application;
@@ -326,7 +367,8 @@ export class ScheduleExecution {
       act.outcome = outcome;
       act.result = result;
       act.isAnswered = device.answeredRequests > answeredRequests;
-      // Whether the action took effect is unknown if one of its requests was lost, or if a fault hit it and the server never responded.
+      // Whether the action took effect is unknown if one of its requests was lost, or if a fault hit it and the server
+      // never responded.
       act.isIndeterminate = device.lostRequests > lostRequests || (act.isIndeterminate && !act.isAnswered);
     };
     if (devices.stepLog) this.step = { ...step, picks: choices.made };
@@ -378,18 +420,21 @@ export class ScheduleExecution {
     // If anything else ran on the replica meanwhile, only the next full sync can show what this action has changed.
     const ranAlone = !step.beside && !wasBusy && device.answeredRequests === answeredRequests;
     if (ranAlone && hasChangedLocalView(act)) world.coverage.visibleActions.add(step.name);
-    // After a connection fault, mark unconfirmed actions as having an unknown outcome, because an offline device may drop them or
-    // queue them invisibly.
+    // After a connection fault, mark unconfirmed actions as having an unknown outcome, because an offline device may
+    // drop them or queue them invisibly.
     if (device.hadConnectionFault) history.noteLoss();
-    // Disable the check that syncs do not revert writes if the action may be incomplete and left a timer pending, as a debounced write
-    // does. A later change of the view could come from that timer instead of a sync.
+    // Disable the check that syncs do not revert writes if the action may be incomplete and left a timer pending, as a
+    // debounced write does. A later change of the view could come from that timer instead of a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
     act.hasStartedTimer = (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer;
     if (mayBeIncomplete && !device.isBusy && act.hasStartedTimer) singleWriter.disable();
     return true;
   }
 
-  /** Starts an application call. If `beside` is set, a second call races with it: a sync, or the delivery of the replica's oldest pending message. */
+  /**
+   * Starts an application call. If `beside` is set, a second call races with it: a sync, or the delivery of the
+   * replica's oldest pending message.
+   */
   private startWithOverlap(device: Device, prepare: () => ApplicationCall, beside: ConcurrentCall | undefined): void {
     this.noteOpenCall(device);
     const earlier = beside?.isFirst ? this.prepareOverlappingCall(device, beside.call) : undefined;
@@ -400,7 +445,8 @@ export class ScheduleExecution {
   }
 
   private noteOpenCall(device: Device): void {
-    // Note for the report that two calls ran concurrently on this replica. A call that is merely waiting for a server response does not count.
+    // Note for the report that two calls ran concurrently on this replica. A call that is merely waiting for a server
+    // response does not count.
     if (device.isBusy && device.requests.length === 0) this.used.add("overlap");
   }
 
@@ -409,7 +455,9 @@ export class ScheduleExecution {
     this.devices.stepLog?.noteOverlap();
   }
 
-  /** Delivers a message, and starts a second call on the receiver while the message handler is suspended at an `await`. */
+  /**
+   * Delivers a message, and starts a second call on the receiver while the message handler is suspended at an `await`.
+   */
   private async deliverWithOverlap(message: number, { call, turns, timers = 0 }: CallDuringDelivery): Promise<true> {
     const { devices } = this;
     const { time } = devices;
@@ -453,8 +501,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Whether the application's `sync()` can be called on this replica now. Calls never overlap, because few applications support
-   * concurrent syncs.
+   * Whether the application's `sync()` can be called on this replica now. Calls never overlap, because few applications
+   * support concurrent syncs.
    */
   private canSync(device: Device): boolean {
     return this.devices.application.definition.sync !== undefined && !device.hasPendingCall("sync");
@@ -511,8 +559,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Delivers a message again, or delivers a dropped message late. Returns false if the network does not allow that: requests are
-   * duplicated only with the `repeatsRequests` option, and responses never arrive late.
+   * Delivers a message again, or delivers a dropped message late. Returns false if the network does not allow that:
+   * requests are duplicated only with the `repeatsRequests` option, and responses never arrive late.
    */
   private repeat(message: number): boolean | Promise<boolean> {
     const { mail, coverage } = this.world;
@@ -528,7 +576,9 @@ export class ScheduleExecution {
     return this.deliver(message);
   }
 
-  /** Drops a message. Returns false if it is not in flight, or the application's transport never loses such a message. */
+  /**
+   * Drops a message. Returns false if it is not in flight, or the application's transport never loses such a message.
+   */
   lose(message: number, hasGatewayError = false): boolean | Promise<boolean> {
     const { devices, world } = this;
     const place = placeInFlight(world, message);
@@ -602,7 +652,8 @@ export class ScheduleExecution {
     if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
     await this.finishPendingWrites();
     const isReload = !isServer && this.devices.application.definition.environment !== undefined;
-    // Skip the restart while the replica is handling a message. That message would be lost, and its sender has no reason to resend it.
+    // Skip the restart while the replica is handling a message. That message would be lost, and its sender has no
+    // reason to resend it.
     if (isReload ? device.hasPendingCall("receive") || !device.isConnected : device.isBusy) return false;
     if (isReload) await this.unload(device);
     const how = isReload ? ", and keeps only its storage" : " from what it saved";
@@ -612,8 +663,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Closes a device's page or program for a restart. Requests that it has sent stay in flight, so an unfinished action may or may not
-   * take effect, and a running sync is interrupted.
+   * Closes a device's page or program for a restart. Requests that it has sent stay in flight, so an unfinished action
+   * may or may not take effect, and a running sync is interrupted.
    */
   private async unload(device: Device): Promise<void> {
     const { time } = this.devices;
@@ -628,7 +679,10 @@ export class ScheduleExecution {
     }
   }
 
-  /** Lets writes that are waiting on a short timer finish before a replica's state is saved, because a restart models a clean shutdown. */
+  /**
+   * Lets writes that are waiting on a short timer finish before a replica's state is saved, because a restart models a
+   * clean shutdown.
+   */
   private async finishPendingWrites(): Promise<void> {
     if (this.hasLimitedTimers) await this.settle();
   }

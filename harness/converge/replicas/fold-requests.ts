@@ -1,4 +1,5 @@
-// Shortens a counterexample's requests. Real sync code signs in, lists folders and polls, and those requests would bury the few that matter.
+// Shortens a counterexample's requests. Real sync code signs in, lists folders and polls, and those requests would bury
+// the few that matter.
 import type { ConvergeStep } from "../../results/converge-schema.ts";
 import { type ApiRequest, describeRequest } from "./network.ts";
 
@@ -7,7 +8,9 @@ export interface RequestLine {
   step: ConvergeStep;
   hadEffect: boolean;
   request?: ApiRequest | undefined;
-  /** The unique test values ("v1", "v2", ...) in this step's message. Undefined if there is no message, or it is binary. */
+  /**
+   * The unique test values ("v1", "v2", ...) in this step's message. Undefined if there is no message, or it is binary.
+   */
   values?: readonly string[] | undefined;
 }
 
@@ -47,7 +50,10 @@ export function joinRoundTrips<Line extends RequestLine>(lines: readonly Line[])
   });
 }
 
-/** Whether a request is irrelevant to the report: it succeeded, changed no view, and carried no value that an action wrote. */
+/**
+ * Whether a request is irrelevant to the report: it succeeded, changed no view, and carried no value that an action
+ * wrote.
+ */
 const isIdleRequest = ({ step, request, hadEffect, values = [] }: RequestLine): boolean =>
   request !== undefined &&
   !request.wasRejected &&

@@ -1,4 +1,5 @@
-// A full sync: all replicas sync without faults until they are idle. After a schedule's final exchange, a new replica joins and must catch up.
+// A full sync: all replicas sync without faults until they are idle. After a schedule's final exchange, a new replica
+// joins and must catch up.
 
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
@@ -9,39 +10,56 @@ import { confirmDriftGuards, ruleOutOtherCause } from "./drift-guard.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { HttpMessage } from "./sandbox.ts";
 
-/** Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it uses this fixed id. */
+/**
+ * Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it
+ * uses this fixed id.
+ */
 const FINAL_SYNC_STEP_ID = 2 ** 20;
 /**
- * How many more syncs to try when replicas disagree but send nothing new, before the schedule fails. The wait between syncs quadruples
- * each time, to outlast the application's retry backoff.
+ * How many more syncs to try when replicas disagree but send nothing new, before the schedule fails. The wait between
+ * syncs quadruples each time, to outlast the application's retry backoff.
  */
 const MAX_SYNC_RETRIES = 6;
 const FIRST_BACKOFF_MS = 60_000;
-/** How many timers to fire, and how far ahead, while waiting for replicas to converge. Replicas that still differ get more, as a late retry may repair them. */
+/**
+ * How many timers to fire, and how far ahead, while waiting for replicas to converge. Replicas that still differ get
+ * more, as a late retry may repair them.
+ */
 const TIMER_LIMITS_WHEN_CONVERGED = { withinNs: 60e9, timers: 1_000 };
 const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
-/** Waiting for convergence fires a limited number of timers. A timer that sends a message is slower to simulate, so it counts as this many. */
+/**
+ * Waiting for convergence fires a limited number of timers. A timer that sends a message is slower to simulate, so it
+ * counts as this many.
+ */
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
 /**
- * A full sync waits for the timers that were pending when it began. Until this many have fired, it also waits for newly started
- * timers, because a retry often chains several.
+ * A full sync waits for the timers that were pending when it began. Until this many have fired, it also waits for newly
+ * started timers, because a retry often chains several.
  */
 const MAX_CHAINED_TIMERS = 8;
 /**
- * While waiting for a distant timer, virtual time jumps straight to it once this many timers have fired. Otherwise a 1 s interval
- * would fire 86,400 times before a nightly job.
+ * While waiting for a distant timer, virtual time jumps straight to it once this many timers have fired. Otherwise a 1
+ * s interval would fire 86,400 times before a nightly job.
  */
 const TIMERS_BEFORE_SKIPPING = 200;
 /**
- * The minimum number of sync rounds to allow before replicas are reported as never becoming idle. The actual limit grows with the
- * number of actions and the size of the data.
+ * The minimum number of sync rounds to allow before replicas are reported as never becoming idle. The actual limit
+ * grows with the number of actions and the size of the data.
  */
 const MIN_SYNC_ROUND_LIMIT = 40;
-/** The message budget for each pair of replicas in each round of syncing. Replicas that exceed the total are reported as never becoming idle. */
+/**
+ * The message budget for each pair of replicas in each round of syncing. Replicas that exceed the total are reported as
+ * never becoming idle.
+ */
 const MAX_MESSAGES_PER_LINK_AND_ROUND = 8;
-/** A continuously polling client counts as idle after this many consecutive requests and responses with no new content. */
+/**
+ * A continuously polling client counts as idle after this many consecutive requests and responses with no new content.
+ */
 const EMPTY_POLLS_UNTIL_IDLE = 8;
-/** Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions before it. */
+/**
+ * Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions
+ * before it.
+ */
 const CLOCK_STEP_AFTER_SYNC_MS = 10;
 const FULL_SYNC_TEXT = "all replicas sync without faults, until nothing changes";
 
@@ -72,7 +90,8 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   failIfViewsDiffer(execution, "DIVERGED");
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
-  // Check that a newly added replica catches up. Skip this if it cannot, because there is no `sync` or server, and messages were addressed to specific replicas.
+  // Check that a newly added replica catches up. Skip this if it cannot, because there is no `sync` or server, and
+  // messages were addressed to specific replicas.
   if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
     await exchange.join();
     failIfViewsDiffer(execution, "LATE-JOINER");
@@ -83,7 +102,8 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   execution.recordFullSync();
   if (world.hasChanged) world.coverage.count("synced changes");
   world.coverage.reach("rows", maxCollectionSize(devices.replicas[0]!.view));
-  // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a restore.
+  // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a
+  // restore.
   if (application.definition.checkAtRest && !execution.used.has("restore")) await runUserFinalCheck(execution);
   await confirmDriftGuards(execution);
 }
@@ -100,8 +120,8 @@ async function runUserFinalCheck({ devices, world, history }: ScheduleExecution)
 }
 
 /**
- * Runs a full sync to learn whether a reverted write is lost permanently, and aborts the schedule if so. Used when a sync has reverted
- * a write of the only replica that has written.
+ * Runs a full sync to learn whether a reverted write is lost permanently, and aborts the schedule if so. Used when a
+ * sync has reverted a write of the only replica that has written.
  */
 export async function syncAfterRevert(execution: ScheduleExecution, nextStep: RecordedStep): Promise<void> {
   const { stepLog } = execution.devices;
@@ -131,7 +151,10 @@ export async function performFullSync(execution: ScheduleExecution, step: Record
   return true;
 }
 
-/** Heals partitions, and syncs until nothing changes. Returns whether the replicas agree; under clock skew, they may legitimately differ. */
+/**
+ * Heals partitions, and syncs until nothing changes. Returns whether the replicas agree; under clock skew, they may
+ * legitimately differ.
+ */
 export async function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
   await execution.healLinks();
   return await new FullSync(execution, "midway").tryToAgree(() => false);
@@ -154,7 +177,8 @@ export async function deliverPendingMessages(execution: ScheduleExecution): Prom
 /**
  * Syncs only until all replicas show the same data, so that little virtual time passes.
  * @param writer the replica that has just acted
- * @param viewBefore the writer's view before its action. Agreement on this view does not count, because the change may show late
+ * @param viewBefore the writer's view before its action. Agreement on this view does not count, because the change may
+ * show late
  */
 export async function syncUntilViewsAgree(
   execution: ScheduleExecution,
@@ -174,9 +198,15 @@ export async function syncUntilViewsAgree(
   return await new FullSync(execution, "midway").tryToAgree(isDone);
 }
 
-/** Thrown to abandon a sync in the middle of a test if the replicas never stop sending. That is reported as a failure only at the end of the test. */
+/**
+ * Thrown to abandon a sync in the middle of a test if the replicas never stop sending. That is reported as a failure
+ * only at the end of the test.
+ */
 const NEVER_IDLE_ERROR = new Error("The replicas never become idle");
-/** A sync in the middle of a test stops waiting for the replicas to agree after this many rounds in which no view changed. */
+/**
+ * A sync in the middle of a test stops waiting for the replicas to agree after this many rounds in which no view
+ * changed.
+ */
 const MAX_SYNC_ROUNDS_WITHOUT_CHANGE = 3;
 
 function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
@@ -208,7 +238,10 @@ const withoutTimestamps = (url: string, { body }: HttpMessage): string =>
   `${url} ${Buffer.from(body).toString("latin1")}`.replaceAll(/\b\d{13}\b|\d{4}-\d\d-\d\dT[\d:.%A]+Z/g, "");
 
 class FullSync {
-  /** For the time-to-convergence statistic: the sync round in which all replicas first agreed, and the time of the last change before that. */
+  /**
+   * For the time-to-convergence statistic: the sync round in which all replicas first agreed, and the time of the last
+   * change before that.
+   */
   agreedAt: { rounds: number; wallMs: number } | undefined;
   private rounds = 0;
   private readonly execution: ScheduleExecution;
@@ -234,12 +267,16 @@ class FullSync {
     ];
   }
 
-  /** Syncs, and returns whether the replicas agree. Unlike `runUntilIdle`, it never advances wall clocks or reports a failure to become idle. */
+  /**
+   * Syncs, and returns whether the replicas agree. Unlike `runUntilIdle`, it never advances wall clocks or reports a
+   * failure to become idle.
+   */
   async tryToAgree(isDone: () => boolean): Promise<boolean> {
     const { execution } = this;
     const { onlineReplicas: replicas, application } = execution.devices;
     this.isDone = isDone;
-    // A paginated sync can fetch a page that changes no view, so applications with their own sync protocol must show no change for two rounds.
+    // A paginated sync can fetch a page that changes no view, so applications with their own sync protocol must show no
+    // change for two rounds.
     const quietRounds = application.transfer ? 1 : 2;
     try {
       await this.deliverAll();
@@ -276,8 +313,8 @@ class FullSync {
         continue;
       }
       if (viewsAgree(replicas)) return;
-      // Only sync rounds without any new message count towards giving up. A new message may mean progress even if no view changed, as
-      // in a paginated sync.
+      // Only sync rounds without any new message count towards giving up. A new message may mean progress even if no
+      // view changed, as in a paginated sync.
       if (seen.size === seenBefore) silent++;
       if (silent > MAX_SYNC_RETRIES || this.exceedsRoundLimit(++unchanged)) return;
       if (unchanged <= MAX_SYNC_RETRIES) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
@@ -320,12 +357,16 @@ class FullSync {
         if (!application.transfer) await this.deliverAll();
       }
     }
-    // Deliver the replicas' states only after all have been sent. Exchanging them one by one would hide a merge that always prefers the incoming state.
+    // Deliver the replicas' states only after all have been sent. Exchanging them one by one would hide a merge that
+    // always prefers the incoming state.
     await this.deliverAll();
     if (time.hadTimers) await this.firePendingTimers();
   }
 
-  /** Fires the replicas' pending timers one by one. Messages are delivered after each timer, so that no request hits its timeout. */
+  /**
+   * Fires the replicas' pending timers one by one. Messages are delivered after each timer, so that no request hits its
+   * timeout.
+   */
   private async firePendingTimers(): Promise<void> {
     const { time, onlineReplicas: replicas } = this.execution.devices;
     const { deadlineNs = Number.POSITIVE_INFINITY } = this;
@@ -356,8 +397,8 @@ class FullSync {
   }
 
   /**
-   * Whether virtual time may advance by hours to reach a distant timer. An application that syncs only when Holdfast triggers it
-   * cannot sync during that wait, so it must first complete two sync rounds without a change.
+   * Whether virtual time may advance by hours to reach a distant timer. An application that syncs only when Holdfast
+   * triggers it cannot sync during that wait, so it must first complete two sync rounds without a change.
    */
   private mayWaitLong(): boolean {
     const { devices, changes } = this.execution;
@@ -368,8 +409,8 @@ class FullSync {
   }
 
   /**
-   * Lets time pass between sync rounds. If timers are pending, only the wall clocks advance, because a short `setInterval` would
-   * otherwise fire millions of times.
+   * Lets time pass between sync rounds. If timers are pending, only the wall clocks advance, because a short
+   * `setInterval` would otherwise fire millions of times.
    */
   private async pause(ms: number): Promise<void> {
     const { devices, world } = this.execution;
@@ -406,10 +447,14 @@ class FullSync {
     }
   }
 
-  /** Whether syncing should have finished by now. Two rounds are allowed per action and per stored value: one to reach the server, one to come back. */
+  /**
+   * Whether syncing should have finished by now. Two rounds are allowed per action and per stored value: one to reach
+   * the server, one to come back.
+   */
   private exceedsRoundLimit(rounds: number): boolean {
     if (rounds <= MIN_SYNC_ROUND_LIMIT) return false;
-    // Larger data may take more sync rounds. In the very first run, the size of the server's seed data is not known yet, so assume 500 values.
+    // Larger data may take more sync rounds. In the very first run, the size of the server's seed data is not known
+    // yet, so assume 500 values.
     this.size ??= listKeysAndPrimitives(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
     return rounds > MIN_SYNC_ROUND_LIMIT + 2 * (this.execution.actions + this.size);
   }

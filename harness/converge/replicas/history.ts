@@ -7,8 +7,8 @@ import type { ArgumentPicker } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
 
 /**
- * Schedules with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after
- * every action.
+ * Schedules with more actions than this are not compared with a sequential run, which is slow because it syncs all
+ * replicas after every action.
  */
 export const MAX_BASELINE_ACTIONS = 16;
 
@@ -34,7 +34,9 @@ export interface ActionRecord {
   result?: unknown;
   /** True if the replica received a server response while the action was running. */
   isAnswered: boolean;
-  /** True if a fault hit the action before it was confirmed. A correct application may then apply it later, or never. */
+  /**
+   * True if a fault hit the action before it was confirmed. A correct application may then apply it later, or never.
+   */
   isIndeterminate: boolean;
   /** True if a full sync showed no effect of the action, but a timer was still pending, as after a debounced write. */
   mayBeDeferred?: boolean;
@@ -45,7 +47,10 @@ export interface ActionRecord {
 export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
   after !== undefined && !same(after.view, viewBefore);
 
-/** Whether a later view lacks an action's effect: it is as before the action, has a value that the action removed, or lacks one that it wrote. */
+/**
+ * Whether a later view lacks an action's effect: it is as before the action, has a value that the action removed, or
+ * lacks one that it wrote.
+ */
 export function isUndoneIn(view: unknown, { viewBefore, after, choices }: ActionRecord): boolean {
   if (same(view, viewBefore)) return true;
   if (after === undefined || same(view, after.view)) return false;
@@ -57,14 +62,19 @@ export function isUndoneIn(view: unknown, { viewBefore, after, choices }: Action
 }
 
 export class ActionHistory {
-  /** All actions so far, in the order in which they started. An action that was skipped for lack of an item to act on is removed. */
+  /**
+   * All actions so far, in the order in which they started. An action that was skipped for lack of an item to act on is
+   * removed.
+   */
   readonly records: ActionRecord[] = [];
   /** The actions that are not yet known to have reached all replicas. */
   private unsynced: ActionRecord[] = [];
   private awaitingView: ActionRecord[] = [];
   private lastFullSync: { view: unknown } | undefined;
 
-  /** True if no two actions have been concurrent so far, and one more action would still be within MAX_BASELINE_ACTIONS. */
+  /**
+   * True if no two actions have been concurrent so far, and one more action would still be within MAX_BASELINE_ACTIONS.
+   */
   get isSequential(): boolean {
     return (
       this.records.length < MAX_BASELINE_ACTIONS &&
@@ -76,7 +86,10 @@ export class ActionHistory {
     return this.records.length > 0 && this.records.length <= MAX_BASELINE_ACTIONS;
   }
 
-  /** Lists the actions whose changes a replica may not have yet. Until all replicas sync, only its own completed, visible changes are certain. */
+  /**
+   * Lists the actions whose changes a replica may not have yet. Until all replicas sync, only its own completed,
+   * visible changes are certain.
+   */
   listUnseenActions(index: number): ActionRecord[] {
     const isSeen = (act: ActionRecord) =>
       act.device.index === index && hasChangedLocalView(act) && !hasUnknownOutcome(act);
@@ -122,8 +135,8 @@ export class ActionHistory {
   }
 
   /**
-   * Marks the outcome of each unconfirmed action as unknown, after a message loss or a restart. An action is confirmed if it changed
-   * its replica's view, or returned after a server response.
+   * Marks the outcome of each unconfirmed action as unknown, after a message loss or a restart. An action is confirmed
+   * if it changed its replica's view, or returned after a server response.
    */
   noteLoss(): void {
     for (const act of this.unsynced)
@@ -140,7 +153,10 @@ export class ActionHistory {
     return same(view, this.lastFullSync ? this.lastFullSync.view : (initialView ?? act.viewBefore)) ? undefined : act;
   }
 
-  /** Records that all replicas have synced. If nothing changed and a timer is pending, the last action may be debounced, so its outcome is marked unknown. */
+  /**
+   * Records that all replicas have synced. If nothing changed and a timer is pending, the last action may be debounced,
+   * so its outcome is marked unknown.
+   */
   recordFullSync(view: unknown, mayWaitForTimer: (act: ActionRecord) => boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
     if (last && mayWaitForTimer(last) && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))

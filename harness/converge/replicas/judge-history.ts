@@ -6,7 +6,10 @@ import { type ActionRecord, hasChangedLocalView, hasUnknownOutcome } from "./his
 import { checkForLostUpdate, describeActions } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** A schedule with any of these faults is not checked for lost updates, because the fault, and not concurrency, could explain the loss. */
+/**
+ * A schedule with any of these faults is not checked for lost updates, because the fault, and not concurrency, could
+ * explain the loss.
+ */
 const FAULTS_EXCUSING_LOSS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
 
 export async function compareWithSequentialRun(execution: ScheduleExecution): Promise<void> {
@@ -14,7 +17,8 @@ export async function compareWithSequentialRun(execution: ScheduleExecution): Pr
   const { records } = history;
   if (!history.fitsBaseline || !world.hasChanged) return;
   const [previous, last] = [records.at(-2), records.at(-1)!];
-  // Skip the comparison if earlier actions were concurrent, or the last one failed. A failed action may be partly applied, which a rerun cannot reproduce.
+  // Skip the comparison if earlier actions were concurrent, or the last one failed. A failed action may be partly
+  // applied, which a rerun cannot reproduce.
   if (last.outcome !== "returned" || records.slice(0, -1).some(({ concurrentActions }) => concurrentActions.length > 0))
     return;
   const isPair =
@@ -27,7 +31,10 @@ export async function compareWithSequentialRun(execution: ScheduleExecution): Pr
   if (!world.failure) await checkCausality(execution);
 }
 
-/** Checks a schedule without concurrent actions: despite the injected faults, its final state must equal that of a fault-free run. */
+/**
+ * Checks a schedule without concurrent actions: despite the injected faults, its final state must equal that of a
+ * fault-free run.
+ */
 async function checkSequentialHistory(execution: ScheduleExecution): Promise<void> {
   const { world, devices, history, used } = execution;
   const { records } = history;
@@ -57,8 +64,8 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
 }
 
 /**
- * Whether the last action's effect may legitimately be missing, because a fault hit it or a timer deferred it. Deferral is ruled out
- * if the action takes effect immediately in fault-free runs.
+ * Whether the last action's effect may legitimately be missing, because a fault hit it or a timer deferred it. Deferral
+ * is ruled out if the action takes effect immediately in fault-free runs.
  */
 function mayLackLastAction({ history }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
   const { isIndeterminate, mayBeDeferred = false } = history.records.at(-1)!;
@@ -67,9 +74,9 @@ function mayLackLastAction({ history }: ScheduleExecution, { runs }: SequentialB
 }
 
 /**
- * Whether an action had the same effect on its own replica as in the sequential baseline. A correct replica can act differently, for
- * example after a restart has cleared its undo history. The final views then cannot be compared, so a bug that first shows in such an
- * action is missed.
+ * Whether an action had the same effect on its own replica as in the sequential baseline. A correct replica can act
+ * differently, for example after a restart has cleared its undo history. The final views then cannot be compared, so a
+ * bug that first shows in such an action is missed.
  */
 function hadSameEffectAsInBaseline(act: ActionRecord, turn: number, { runs }: SequentialBaseline): boolean {
   const { beganFullySynced, device, choices, viewBefore, after } = act;

@@ -1,6 +1,6 @@
-// Simulates network latency. Code takes no virtual time, so a whole sync and the next edit would get the same timestamp, which cannot
-// happen on real devices. Wall clocks therefore advance by 1 ms between a cause and its effect. Independent events, such as edits on
-// two devices, can still have the same timestamp.
+// Simulates network latency. Code takes no virtual time, so a whole sync and the next edit would get the same
+// timestamp, which cannot happen on real devices. Wall clocks therefore advance by 1 ms between a cause and its effect.
+// Independent events, such as edits on two devices, can still have the same timestamp.
 import type { World } from "../world/world.ts";
 
 /** Advances `Date.now()` on every replica without firing any timer. */
@@ -11,7 +11,10 @@ export function moveWallClocks(world: World, ms: number): void {
 
 export class Latency {
   private readonly world: World;
-  /** The number of the first message sent in the current millisecond, and the devices that have been active in that millisecond. */
+  /**
+   * The number of the first message sent in the current millisecond, and the devices that have been active in that
+   * millisecond.
+   */
   private firstMessage = 0;
   private readonly activeDevices = new Set<number>();
 
@@ -25,8 +28,8 @@ export class Latency {
   }
 
   /**
-   * Advances the wall clocks by 1 ms if this device has already been active in the current millisecond. Call it before each action or
-   * sync.
+   * Advances the wall clocks by 1 ms if this device has already been active in the current millisecond. Call it before
+   * each action or sync.
    */
   beforeCall(index: number): void {
     if (this.activeDevices.has(index)) this.tick();

@@ -7,12 +7,15 @@ import { identifyItem } from "./pick.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 import { findLostField, listDifferences } from "./view-differences.ts";
 
-/** Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only identify timestamps and random ids. */
+/**
+ * Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only
+ * identify timestamps and random ids.
+ */
 const MAX_SINGLE_ACTION_RUNS = 4;
 
 /**
- * The data that the lost-update check compares for a pair of actions: before both, after running them concurrently, after each of the
- * two sequential orders, and after each action alone. Each inner array has one entry per rerun.
+ * The data that the lost-update check compares for a pair of actions: before both, after running them concurrently,
+ * after each of the two sequential orders, and after each action alone. Each inner array has one entry per rerun.
  */
 interface ViewsByExecutionOrder {
   concurrent: unknown;
@@ -22,7 +25,10 @@ interface ViewsByExecutionOrder {
   alone: readonly (readonly unknown[])[];
 }
 
-/** Checks for a lost update in a schedule whose last two actions were concurrent, and whose earlier actions were sequential. */
+/**
+ * Checks for a lost update in a schedule whose last two actions were concurrent, and whose earlier actions were
+ * sequential.
+ */
 export async function checkForLostUpdate(execution: ScheduleExecution): Promise<void> {
   const { world, devices, history } = execution;
   const { view } = devices.replicas[0]!;
@@ -56,15 +62,15 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
-  // Report no lost update if the server rejected either action. If the two actions have the same effect, the missing one may be the
-  // rejected one.
+  // Report no lost update if the server rejected either action. If the two actions have the same effect, the missing
+  // one may be the rejected one.
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
     reportLostUpdate(execution, { lost, lostField, isAvoidable }, serial);
 }
 
 /**
- * Whether one result keeps both actions, whatever their order, so that no conflict forces a choice between them. If both have the same
- * effect, their users may have meant the same change, unless it adds to a number.
+ * Whether one result keeps both actions, whatever their order, so that no conflict forces a choice between them. If
+ * both have the same effect, their users may have meant the same change, unless it adds to a number.
  */
 function areIndependent({ before, serial, alone }: ViewsByExecutionOrder): boolean {
   const [both] = serial[0]!;
@@ -96,8 +102,8 @@ function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionO
 }
 
 /**
- * True if both actions only removed the same items. Sequentially, an action that picks an item by its position would remove a second
- * one, but the users meant the same.
+ * True if both actions only removed the same items. Sequentially, an action that picks an item by its position would
+ * remove a second one, but the users meant the same.
  */
 function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
   const [had, has] = [listGeneratedStrings(before), listGeneratedStrings(concurrent)];
@@ -107,7 +113,8 @@ function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): 
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
   if (keepsNeither(outcomes, pair) || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
-  // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict copy. Numeric fields are checked regardless.
+  // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict
+  // copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
   return isUpdateLostInField(
     outcomes,
@@ -116,7 +123,10 @@ function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
   );
 }
 
-/** Whether any string in the view contains `text`. Substrings count, because an editor can insert a value next to other characters. */
+/**
+ * Whether any string in the view contains `text`. Substrings count, because an editor can insert a value next to other
+ * characters.
+ */
 const viewContainsText = (view: unknown, text: string): boolean =>
   listKeysAndPrimitives(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
 
@@ -144,8 +154,9 @@ function selectField({ concurrent, before, serial, alone }: ViewsByExecutionOrde
 }
 
 /**
- * Guesses whether the server reported a conflict: the action returned a different result than it does when it runs alone. Numbers other than HTTP 4xx codes
- * are ignored, because they are usually versions. A wrong guess hides a lost update.
+ * Guesses whether the server reported a conflict: the action returned a different result than it does when it runs
+ * alone. Numbers other than HTTP 4xx codes are ignored, because they are usually versions. A wrong guess hides a lost
+ * update.
  */
 function wasRejectedByServer({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
   const describe = (value: unknown) => identifyItem(value)?.replaceAll(/\b(?!4\d\d\b)\d+/g, "#");

@@ -1,5 +1,5 @@
-// Detects failures that may be caused by a browser API that the simulation lacks, so that they are not reported as bugs in the
-// application. This works even if the application catches the exception.
+// Detects failures that may be caused by a browser API that the simulation lacks, so that they are not reported as bugs
+// in the application. This works even if the application catches the exception.
 
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { Application } from "./application.ts";
@@ -7,8 +7,8 @@ import { definitionError } from "./definition.ts";
 import type { MissingApi } from "./sandbox.ts";
 
 /**
- * Runs a schedule, and returns the browser APIs that it used but the simulation lacks. Such an API is harmless if the fault-free run
- * also used it and passed.
+ * Runs a schedule, and returns the browser APIs that it used but the simulation lacks. Such an API is harmless if the
+ * fault-free run also used it and passed.
  * @param play runs the schedule, and returns true if it failed
  * @throws UsageError if the schedule failed after using a missing API that is not known to be harmless
  */

@@ -25,7 +25,10 @@ export interface ApiRequest {
   http?: HttpRequest;
   /** Set once the server has begun to stream its response. */
   stream?: StreamedResponse;
-  /** The file and line that made the request. Recorded only when a failure is rerun for the report, because stack traces are slow. */
+  /**
+   * The file and line that made the request. Recorded only when a failure is rerun for the report, because stack traces
+   * are slow.
+   */
   place?: string | undefined;
 }
 
@@ -66,7 +69,8 @@ export const shortenUuids = (text: string): string =>
   text.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/gi, "$1…");
 
 /**
- * Formats an HTTP body or a WebSocket frame for the report. Long text is truncated around the last test value ("v1", "v2", ...) in it.
+ * Formats an HTTP body or a WebSocket frame for the report. Long text is truncated around the last test value ("v1",
+ * "v2", ...) in it.
  */
 function formatBytes(data: string | Uint8Array): string {
   const decoded = decodeText(data);
@@ -163,8 +167,8 @@ export class Network {
   }
 
   /**
-   * Prevents all messages sent so far from being redelivered after a long offline period, because no real network delays a packet for
-   * days.
+   * Prevents all messages sent so far from being redelivered after a long offline period, because no real network
+   * delays a packet for days.
    */
   expireSentMessages(): void {
     this.firstUnexpiredMessage = this.world.mail.count;
@@ -194,7 +198,10 @@ export class Network {
     return { region: REGION_IDS[from[message]!]!, to: REGION_IDS[to[message]!]!, sentIn, nth };
   }
 
-  /** Finds a recorded message. After shrinking or a code change it may not exist, so the oldest undelivered message on its link is used instead. */
+  /**
+   * Finds a recorded message. After shrinking or a code change it may not exist, so the oldest undelivered message on
+   * its link is used instead.
+   */
   find({ region, to, sentIn, nth }: MessageId): number | undefined {
     const { mail } = this.world;
     const isOnLink = (message: number) =>

@@ -1,5 +1,5 @@
-// The opening: the first schedules of a search, which try the usual causes of sync bugs systematically. Real applications run only a few schedules per
-// second, and random steps rarely hit, say, the tenth request of a sync.
+// The opening: the first schedules of a search, which try the usual causes of sync bugs systematically. Real
+// applications run only a few schedules per second, and random steps rarely hit, say, the tenth request of a sync.
 
 import type { Random } from "../../core/random-stream.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
@@ -21,7 +21,10 @@ import {
   type RecordedChoice,
 } from "./steps.ts";
 
-/** What happens while a message of a sync is in flight: it is lost, a gateway responds with 503, the user edits, another replica edits and syncs, or the replica restarts. */
+/**
+ * What happens while a message of a sync is in flight: it is lost, a gateway responds with 503, the user edits, another
+ * replica edits and syncs, or the replica restarts.
+ */
 type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
 
 type Experiment =
@@ -31,18 +34,24 @@ type Experiment =
   | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
 /**
- * Limits for the systematic schedules at the start of a search. Each scenario runs at least once, then repeats with other actions and
- * data until either limit is reached.
+ * Limits for the systematic schedules at the start of a search. Each scenario runs at least once, then repeats with
+ * other actions and data until either limit is reached.
  */
 const MAX_OPENING_SCHEDULES = 75;
 const MAX_REPETITIONS = 6;
 /** How many timers to fire while waiting for an application to start a sync by itself. */
 const MAX_TIMERS_BEFORE_SYNC = 4;
 const MAX_WAIT_FOR_SYNC_MS = 60_000;
-/** The wait steps of a 15-minute network outage. It is split up, because one wait step fires only a limited number of timers. */
+/**
+ * The wait steps of a 15-minute network outage. It is split up, because one wait step fires only a limited number of
+ * timers.
+ */
 const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
 
-/** How many edits one replica gets ahead of another, by repetition. From ten on, counters that are compared as text sort wrongly. */
+/**
+ * How many edits one replica gets ahead of another, by repetition. From ten on, counters that are compared as text sort
+ * wrongly.
+ */
 const LEADS = [3, 3, 10, 11, 2, 9];
 
 /** Each probe of an action takes four steps, and all must fit into the shortest schedule of the default length. */
@@ -102,8 +111,8 @@ export function countOpeningSchedules(application: Application): number {
 }
 
 /**
- * Generates one of the systematic schedules with which a search starts. Steps are generated lazily, because each may refer to a
- * message that earlier steps sent.
+ * Generates one of the systematic schedules with which a search starts. Steps are generated lazily, because each may
+ * refer to a message that earlier steps sent.
  */
 export class OpeningPlanner {
   private readonly execution: ScheduleExecution;
@@ -149,7 +158,10 @@ export class OpeningPlanner {
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
   }
 
-  /** Yields the steps of the schedule with a large backlog. It repeats the first action that adds data each time that it runs. */
+  /**
+   * Yields the steps of the schedule with a large backlog. It repeats the first action that adds data each time that it
+   * runs.
+   */
   *planBacklog(): Generator<RecordedStep, void> {
     const { subject } = this;
     const { actions } = this.execution.devices.application;
@@ -184,8 +196,8 @@ export class OpeningPlanner {
   }
 
   /**
-   * Creates initial data and syncs it to all replicas. Uses the application's first action, which is usually the one that creates
-   * data.
+   * Creates initial data and syncs it to all replicas. Uses the application's first action, which is usually the one
+   * that creates data.
    */
   private *createSharedData(): Generator<RecordedStep, void> {
     yield makeFullSyncStep(++this.lastId);
@@ -198,8 +210,8 @@ export class OpeningPlanner {
     const { network, application } = this.execution.devices;
     const { actions } = application;
     const drawAction = (): string => actions[random.below(actions.length)]!;
-    // In every third repetition of this scenario, edit while offline, because many applications queue an edit only after its request
-    // fails.
+    // In every third repetition of this scenario, edit while offline, because many applications queue an edit only
+    // after its request fails.
     const edit = (name: string): RecordedStep[] =>
       repetition % 3 === 1 && canGoOffline(application) ? this.actOffline([name]) : [this.act(subject, name)];
     // In one repetition in three, another replica edits first, so that the interrupted sync also has changes to pull.
@@ -235,8 +247,8 @@ export class OpeningPlanner {
     const rivalAction = actions[(actions.indexOf(action) + Math.floor(repetition / 2)) % actions.length]!;
     yield this.actWithNewValue(rival, rivalAction, Math.floor(repetition / 2));
     yield* this.sync(rival, 0);
-    // Finish any sync that the editor has already started, since polling replicas start simultaneously. The tested sync must begin
-    // after the rival's change reaches the server.
+    // Finish any sync that the editor has already started, since polling replicas start simultaneously. The tested sync
+    // must begin after the rival's change reaches the server.
     if (editor.isSyncing) yield* this.sync(editor, DELIVER_ALL_MESSAGES);
     yield* this.sync(rival, DELIVER_ALL_MESSAGES);
     yield* this.sync(editor, message);
@@ -244,14 +256,15 @@ export class OpeningPlanner {
   }
 
   /**
-   * Lets one replica get several edits ahead, and another write once it has received them. That write is lost if receiving does not
-   * raise the writer's logical clock.
+   * Lets one replica get several edits ahead, and another write once it has received them. That write is lost if
+   * receiving does not raise the writer's logical clock.
    */
   private *writeFromBehind(action: string, deliveries: number, repetition: number): Generator<RecordedStep, void> {
     const { subject, other, execution } = this;
     const { actions, profile } = execution.devices.application;
     const lead = LEADS[repetition % LEADS.length]!;
-    // Every other repetition gets ahead with the action that creates data, because an action that removes data cannot be repeated.
+    // Every other repetition gets ahead with the action that creates data, because an action that removes data cannot
+    // be repeated.
     for (let edit = 0; edit < lead; edit++)
       yield this.actWithNewValue(subject, repetition % 2 === 0 ? action : actions[0]!, 0);
     // Real edits take time. Without it, a clock that adds 1 ms for each edit would be ahead of every wall clock.
@@ -266,7 +279,10 @@ export class OpeningPlanner {
     yield this.actWithNewValue(other, action, 0);
   }
 
-  /** Sends an edit each way while one clock is as far off as the application declares, to show a drift guard that is too narrow. */
+  /**
+   * Sends an edit each way while one clock is as far off as the application declares, to show a drift guard that is too
+   * narrow.
+   */
   private *editAtSkewLimit(action: string, direction: 1 | -1): Generator<RecordedStep, void> {
     const { maxClockSkewMs } = this.execution.devices.application.definition;
     yield this.stepClock(this.subject, direction * (maxClockSkewMs! - SKEW_MARGIN_MS));
@@ -284,14 +300,14 @@ export class OpeningPlanner {
   }
 
   /**
-   * Builds an action step whose value differs from that action's last two runs. The replica already shows one of those, so rewriting
-   * it would be a no-op.
+   * Builds an action step whose value differs from that action's last two runs. The replica already shows one of those,
+   * so rewriting it would be a no-op.
    */
   private actWithNewValue(device: Device, name: string, repetition: number): ActionStep {
     const [previous, earlier] = this.execution.history.records.filter(({ step }) => step.name === name).reverse();
     const picks = pickAnotherValue(previous?.choices, repetition);
-    // The action's last random argument must differ from that of both earlier runs. `pickAnotherValue` tends to alternate between
-    // choices 0 and 1, so fall back to choice 2 if it returns an earlier one.
+    // The action's last random argument must differ from that of both earlier runs. `pickAnotherValue` tends to
+    // alternate between choices 0 and 1, so fall back to choice 2 if it returns an earlier one.
     const isRepeat = picks.length > 0 && picks.at(-1)!.index === earlier?.choices.made.at(-1)?.index;
     return { ...this.act(device, name), picks: isRepeat ? picks.with(-1, { index: 2 }) : picks };
   }
@@ -314,7 +330,8 @@ export class OpeningPlanner {
     const { subject, other } = this;
     yield this.act(repetition % 2 === 0 ? other : subject, action);
     const region = REGION_IDS[subject.index]!;
-    // Only the first two repetitions simulate a full day without skipping timers (`hasPunctualDay`), because that is slow.
+    // Only the first two repetitions simulate a full day without skipping timers (`hasPunctualDay`), because that is
+    // slow.
     yield {
       event: "absence",
       id: ++this.lastId,
@@ -349,7 +366,9 @@ export class OpeningPlanner {
     yield heal;
   }
 
-  /** Restarts a replica and then edits, to expose an in-memory counter that resets and reuses an earlier change's id. */
+  /**
+   * Restarts a replica and then edits, to expose an in-memory counter that resets and reuses an earlier change's id.
+   */
   private *editAfterRestart(action: string): Generator<RecordedStep, void> {
     yield { event: "restart", region: REGION_IDS[this.subject.index]! };
     yield this.act(this.subject, action);
@@ -368,7 +387,9 @@ export class OpeningPlanner {
     return { event: "action", id: ++this.lastId, region: REGION_IDS[index]!, name, seed: this.seed, picks: [] };
   }
 
-  /** Starts a sync, or waits for the application to start one, and delivers up to `deliveries` of the sync's messages. */
+  /**
+   * Starts a sync, or waits for the application to start one, and delivers up to `deliveries` of the sync's messages.
+   */
   private *sync(device: Device, deliveries: number): Generator<RecordedStep, void> {
     const { time, world, application } = this.execution.devices;
     const syncsItself = !application.definition.sync && !application.transfer;
@@ -380,7 +401,8 @@ export class OpeningPlanner {
       const waitMs = Math.ceil(((device.findNextTimer()?.atNs ?? Number.POSITIVE_INFINITY) - time.nowNs) / 1e6);
       if (waitMs <= MAX_WAIT_FOR_SYNC_MS) yield makeWaitStep(++this.lastId, Math.max(1, waitMs));
     }
-    // If no sync has started, an unrelated short timer may have ended the waits above. Wait until the device sends a message instead.
+    // If no sync has started, an unrelated short timer may have ended the waits above. Wait until the device sends a
+    // message instead.
     const isSilent = syncsItself && this.execution.devices.findMessageOf(device) === undefined;
     if (isSilent && device.findNextTimer())
       yield {
@@ -396,9 +418,9 @@ export class OpeningPlanner {
 }
 
 /**
- * Returns an earlier action's random arguments with the last one changed. The last is usually the value to write, and writing the same
- * value again would hide a lost write. If the action has only one argument, it may instead select the item to edit, so it is changed
- * only when `repetition` is even.
+ * Returns an earlier action's random arguments with the last one changed. The last is usually the value to write, and
+ * writing the same value again would hide a lost write. If the action has only one argument, it may instead select the
+ * item to edit, so it is changed only when `repetition` is even.
  */
 function pickAnotherValue(choices: ArgumentPicker | undefined, repetition: number): RecordedChoice[] {
   if (!choices || choices.fresh.length > 0 || choices.made.length <= repetition % 2) return [];

@@ -3,19 +3,30 @@ import { Random } from "../../core/random-stream.ts";
 import { show } from "../values.ts";
 import type { ActionStep, RecordedChoice } from "./steps.ts";
 
-/** Thrown to skip an action that asks `pick` for a random item of an empty list, such as deleting a row when there are none. */
+/**
+ * Thrown to skip an action that asks `pick` for a random item of an empty list, such as deleting a row when there are
+ * none.
+ */
 export const NOTHING_TO_PICK_ERROR = new Error("pick() was given an empty list, so the action is skipped");
 
-/** Most bugs need two actions on the same item. To make that likely, some actions (those with an odd seed) choose only among a list's first few items. */
+/**
+ * Most bugs need two actions on the same item. To make that likely, some actions (those with an odd seed) choose only
+ * among a list's first few items.
+ */
 const CONTENDED_ITEM_COUNT = 3;
 
-/** Implements `pick`, the function from which a user's action gets random arguments, and records the results for replay. */
+/**
+ * Implements `pick`, the function from which a user's action gets random arguments, and records the results for replay.
+ */
 export class ArgumentPicker {
   readonly made: RecordedChoice[] = [];
   /** The random arguments that the action has received from `pick`, in order. */
   readonly values: unknown[] = [];
   readonly pick: Picker;
-  /** For each random choice that the action made, the names of all items that it could choose from. A rerun uses them to detect deleted items. */
+  /**
+   * For each random choice that the action made, the names of all items that it could choose from. A rerun uses them to
+   * detect deleted items.
+   */
   private readonly lists: (readonly (string | undefined)[])[] = [];
   private readonly source: string;
   private readonly original: ArgumentPicker | undefined;
@@ -24,7 +35,8 @@ export class ArgumentPicker {
   private readonly recordsItemNames: boolean;
 
   /**
-   * @param recordsItemNames whether to record picked items by name. That is slow, so it is done only for steps that may be replayed
+   * @param recordsItemNames whether to record picked items by name. That is slow, so it is done only for steps that may
+   * be replayed
    * @param original in a baseline run, the choices to repeat
    */
   constructor(
@@ -64,8 +76,9 @@ export class ArgumentPicker {
   }
 
   /**
-   * Called when a rerun cannot find the item that the action originally picked. Returns true if the item was probably deleted. If the
-   * list is no shorter and shares no item with the original list, the rerun merely has different random ids.
+   * Called when a rerun cannot find the item that the action originally picked. Returns true if the item was probably
+   * deleted. If the list is no shorter and shares no item with the original list, the rerun merely has different random
+   * ids.
    */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
@@ -104,8 +117,8 @@ export class ArgumentPicker {
   }
 
   private pickFresh(): string {
-    // A unique value is "v" plus the step id. Further values of one step, and new values in a replay, get a suffix to avoid collisions
-    // with the recorded values.
+    // A unique value is "v" plus the step id. Further values of one step, and new values in a replay, get a suffix to
+    // avoid collisions with the recorded values.
     const isFirst = this.made.every((choice) => choice.fresh === undefined);
     const fresh =
       this.recorded?.fresh ??
@@ -122,9 +135,9 @@ export class ArgumentPicker {
 }
 
 /**
- * Guesses, for each `pick()` call in an action's source, whether its result is discarded. Such a call only skips the action if a list
- * is empty, so the report does not show it as an argument. A wrong guess affects only that display. `pick([])` always throws, so it is
- * not counted.
+ * Guesses, for each `pick()` call in an action's source, whether its result is discarded. Such a call only skips the
+ * action if a list is empty, so the report does not show it as an argument. A wrong guess affects only that display.
+ * `pick([])` always throws, so it is not counted.
  */
 const detectUnusedPickResults = (source: string): boolean[] =>
   Array.from(
@@ -134,7 +147,10 @@ const detectUnusedPickResults = (source: string): boolean[] =>
 
 const MAX_ITEM_NAME_LENGTH = 80;
 
-/** Identifies an item for replay: by its id if it has one, otherwise by its value. Returns undefined for class instances and deep objects. */
+/**
+ * Identifies an item for replay: by its id if it has one, otherwise by its value. Returns undefined for class instances
+ * and deep objects.
+ */
 export function identifyItem(item: unknown): string | undefined {
   if (typeof item === "function") return item.name || undefined;
   if (typeof item === "object" && item !== null && "id" in item && Object(item.id) !== item.id)

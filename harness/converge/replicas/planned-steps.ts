@@ -1,4 +1,5 @@
-// Scripts the first steps of schedules that target clock skew or long offline periods, which random steps would rarely test.
+// Scripts the first steps of schedules that target clock skew or long offline periods, which random steps would rarely
+// test.
 import type { Random } from "../../core/random-stream.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -7,14 +8,15 @@ import type { DeviceCluster } from "./devices.ts";
 import { type AppStep, DELIVER_ALL_MESSAGES, makeFullSyncStep } from "./steps.ts";
 
 /**
- * Who writes while one replica is offline: an online replica, the offline one, or both. Most choices limit concurrency, so that the
- * result can be compared with the sequential baseline. Only that comparison detects a deleted row that reappears on all replicas.
+ * Who writes while one replica is offline: an online replica, the offline one, or both. Most choices limit concurrency,
+ * so that the result can be compared with the sequential baseline. Only that comparison detects a deleted row that
+ * reappears on all replicas.
  */
 const WRITER_CHOICES = ["online", "online", "absent", "each once", "both", "both"] as const;
 
 /**
- * Scripts a schedule in which one replica stays offline for a long time. Shared data is written and synced first. Further writes
- * follow at the start and at the end of the offline period.
+ * Scripts a schedule in which one replica stays offline for a long time. Shared data is written and synced first.
+ * Further writes follow at the start and at the end of the offline period.
  */
 export function planAbsence({ replicas, application, world }: DeviceCluster, random: Random): AppStep[] {
   const draw = <Item>(items: readonly Item[]): Item => items[random.below(items.length)]!;
@@ -25,7 +27,8 @@ export function planAbsence({ replicas, application, world }: DeviceCluster, ran
   const writers = draw(WRITER_CHOICES);
   const steps: AppStep[] = [];
   const nextId = () => steps.length + 1;
-  // Most applications define the action that creates data first. The setup favours it, so that the other actions find data to change or delete.
+  // Most applications define the action that creates data first. The setup favours it, so that the other actions find
+  // data to change or delete.
   const { actions } = application;
   const creating = draw([actions[0]!, draw(actions)]);
   const setupActions = draw([actions, [creating], [creating]]);
@@ -58,8 +61,8 @@ export function planAbsence({ replicas, application, world }: DeviceCluster, ran
 export const CLOCK_LAG_CHOICES_MS = [50, 1_000, 30_000, 3_600_000];
 
 /**
- * Scripts a schedule in which a replica with a lagging clock receives a write, and then overwrites the same item. It runs the same
- * action with the same random arguments.
+ * Scripts a schedule in which a replica with a lagging clock receives a write, and then overwrites the same item. It
+ * runs the same action with the same random arguments.
  */
 export function planLaggingOverwrite({ replicas, application }: DeviceCluster, random: Random): RecordedStep[] {
   const draw = <Item>(items: readonly Item[]): Item => items[random.below(items.length)]!;

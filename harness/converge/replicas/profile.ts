@@ -1,4 +1,5 @@
-// Runs an application once without faults or concurrent writes, to learn its behavior and to report mistakes in its `defineReplicas` definition early.
+// Runs an application once without faults or concurrent writes, to learn its behavior and to report mistakes in its
+// `defineReplicas` definition early.
 
 import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
@@ -20,7 +21,10 @@ import { performStep, runWithReplicas } from "./run-schedule.ts";
 import { makeWaitStep } from "./steps.ts";
 import { runningReplica } from "./time.ts";
 
-/** The async_hooks resource types that indicate real I/O. Its timing cannot be controlled, so schedules would not be reproducible. */
+/**
+ * The async_hooks resource types that indicate real I/O. Its timing cannot be controlled, so schedules would not be
+ * reproducible.
+ */
 const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
   TCPWRAP: "a socket",
   TCPSERVERWRAP: "a socket",
@@ -32,7 +36,10 @@ const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
   FSREQPROMISE: "a file",
 };
 
-/** Runs each action without faults, to learn how the application behaves. @throws UsageError if its definition is wrong, or it uses real I/O */
+/**
+ * Runs each action without faults, to learn how the application behaves. @throws UsageError if its definition is wrong,
+ * or it uses real I/O
+ */
 export async function profileApplication(
   adapter: PreparedAdapter,
   heartbeat: Int32Array | undefined,
@@ -74,15 +81,16 @@ export async function profileApplication(
   let persistsData = false;
   const { environment, restarts } = devices.application.definition;
   if (environment && restarts === undefined) {
-    // Assume that the application persists its data until `keepsDataInStorage` shows otherwise. If that function's restart throws, the
-    // assumption stays, so the main search tests restarts and reports the exception.
+    // Assume that the application persists its data until `keepsDataInStorage` shows otherwise. If that function's
+    // restart throws, the assumption stays, so the main search tests restarts and reports the exception.
     persistsData = true;
     await play(async (execution) => {
       persistsData = await keepsDataInStorage(execution);
     });
   }
   let hasExpiringData = false;
-  // These runs only detect whether data expires. Their failures are ignored, because the search will find them again and report them with their steps.
+  // These runs only detect whether data expires. Their failures are ignored, because the search will find them again
+  // and report them with their steps.
   for (let run = 0; run < DATA_EXPIRY_CHECK_RUNS && !hasExpiringData; run++) {
     begin();
     await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), async (execution) => {
@@ -161,8 +169,8 @@ async function countMessagesPerSync(execution: ScheduleExecution): Promise<numbe
 const SAVE_WAIT_MS = 10_000;
 
 /**
- * Whether a device writes to its storage and still shows some of its data after a restart. Writing alone proves nothing: the storage
- * may hold only a sync cursor, while an in-memory mock holds the data.
+ * Whether a device writes to its storage and still shows some of its data after a restart. Writing alone proves
+ * nothing: the storage may hold only a sync cursor, while an in-memory mock holds the data.
  */
 async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean> {
   const { all, application } = execution.devices;
@@ -183,11 +191,15 @@ async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean
   if (disk.isEmpty) return false;
   await execution.perform({ event: "restart", region });
   await execution.perform(makeWaitStep(++id, SAVE_WAIT_MS));
-  // If the device fetched from the server at startup, only unsynced changes prove that its data came from local storage.
+  // If the device fetched from the server at startup, only unsynced changes prove that its data came from local
+  // storage.
   return !same(all[1]!.view, all[1]!.answeredRequests > 0 ? syncedView : firstView);
 }
 
-/** Throws a usage error if no upload reaches the server even without faults. That indicates a broken test setup, and not a sync bug. */
+/**
+ * Throws a usage error if no upload reaches the server even without faults. That indicates a broken test setup, and not
+ * a sync bug.
+ */
 function throwIfNothingSyncs({ world, devices: { web, application, caughtError, network } }: ScheduleExecution): void {
   const usesApi = Array.from({ length: world.mail.count }, (_, message) => network.open(message)).some(
     ({ request, connection }) => !request?.http && !connection,
@@ -203,7 +215,10 @@ function throwIfNothingSyncs({ world, devices: { web, application, caughtError, 
 
 const YEAR_MS = 366 * 86_400_000;
 const HOUR_MS = 3_600_000;
-/** How many short runs check whether the application's data expires. A long run could hit an infinite loop, which only the main search can report properly. */
+/**
+ * How many short runs check whether the application's data expires. A long run could hit an infinite loop, which only
+ * the main search can report properly.
+ */
 const DATA_EXPIRY_CHECK_RUNS = 2;
 
 /** Detects expiring data: after each action, advances clocks and timers, and checks whether the view changes. */

@@ -1,16 +1,24 @@
-// Generates steps that make two message handlers race on one replica, by delivering a second message while the first is being handled. Purely
-// random steps rarely do this, because they usually run a sync to completion.
+// Generates steps that make two message handlers race on one replica, by delivering a second message while the first is
+// being handled. Purely random steps rarely do this, because they usually run a sync to completion.
 import type { Random } from "../../core/random-stream.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { DeviceCluster } from "./devices.ts";
 import { type AppStep, type CallDuringDelivery, MAX_MICROTASK_DELAY } from "./steps.ts";
 
-/** The second message in a race: a duplicate of the first (`repeat`), or the next message for the same receiver (`receive`). */
+/**
+ * The second message in a race: a duplicate of the first (`repeat`), or the next message for the same receiver
+ * (`receive`).
+ */
 type RacingMessageKind = Exclude<CallDuringDelivery["call"], "sync">;
 
-/** The generator stops racing messages after this many deliveries, because a polling client never runs out of messages. */
+/**
+ * The generator stops racing messages after this many deliveries, because a polling client never runs out of messages.
+ */
 const MAX_RACE_MESSAGES = 12;
-/** To race with a message handler, a second message is delivered after the handler has awaited between zero and this many timers. */
+/**
+ * To race with a message handler, a second message is delivered after the handler has awaited between zero and this
+ * many timers.
+ */
 const MAX_TIMERS_BEFORE_SECOND_MESSAGE = 8;
 
 export class MessageRaceGenerator {
@@ -63,8 +71,8 @@ export class MessageRaceGenerator {
   }
 
   /**
-   * Chooses at which `await` of a message handler a second message arrives. The position is counted in timers and microtasks instead
-   * of elapsed time, so that short waits are hit as often as long ones.
+   * Chooses at which `await` of a message handler a second message arrives. The position is counted in timers and
+   * microtasks instead of elapsed time, so that short waits are hit as often as long ones.
    */
   private chooseOverlapPoint(): CallDuringDelivery {
     const { random } = this;

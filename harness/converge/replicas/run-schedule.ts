@@ -19,12 +19,16 @@ export interface AppRunHooks {
   /** `stepLog` collects readable steps for the report. `recorded` collects the steps that had an effect, for replay. */
   readonly stepLog?: StepLog;
   readonly recorded?: RecordedStep[];
-  /** The index of a step that is known to hang. The run records that step for the report, and stops without executing it. */
+  /**
+   * The index of a step that is known to hang. The run records that step for the report, and stops without executing
+   * it.
+   */
   readonly stopsAt?: number;
 }
 
 /**
- * Runs a generated or recorded schedule on an application, in a freshly reset World. Any failure is stored in `World.failure`.
+ * Runs a generated or recorded schedule on an application, in a freshly reset World. Any failure is stored in
+ * `World.failure`.
  * @param endMs the `performance.now()` time at which to abandon the schedule
  */
 export function runAppSchedule(
@@ -52,7 +56,8 @@ export function runAppSchedule(
         if (step) hooks.recorded?.push(step);
         return;
       }
-      // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws is saved too.
+      // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws
+      // is saved too.
       let did = true;
       const syncing = execution.devices.all.filter(({ isSyncing }) => isSyncing);
       try {
@@ -79,8 +84,8 @@ export function performStep(execution: ScheduleExecution, step: RecordedStep): b
 }
 
 /**
- * Maps an application's step to the event kind under which the coverage statistics count it. The kind in the random schedule is
- * unreliable for these steps, because the generator may have substituted them for another.
+ * Maps an application's step to the event kind under which the coverage statistics count it. The kind in the random
+ * schedule is unreliable for these steps, because the generator may have substituted them for another.
  */
 const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   action: KIND.operation,
@@ -117,7 +122,10 @@ export function runWithReplicas(
   });
 }
 
-/** Suggests adding `close` if the user's `create` worked at first but throws now, because earlier replicas have probably leaked something, such as open databases. */
+/**
+ * Suggests adding `close` if the user's `create` worked at first but throws now, because earlier replicas have probably
+ * leaked something, such as open databases.
+ */
 function explainResourceLeak(
   { world: { failure }, devices: { application, thrown } }: ScheduleExecution,
   error: unknown,

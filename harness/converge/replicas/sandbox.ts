@@ -1,5 +1,5 @@
-// The interfaces between the schedule runner and the device sandboxes in `../environment/`, which give each replica its own modules,
-// globals and storage.
+// The interfaces between the schedule runner and the device sandboxes in `../environment/`, which give each replica its
+// own modules, globals and storage.
 
 import type { FileSpace } from "../../simulation/virtual/files.ts";
 import type { BodyStream } from "./body-stream.ts";
@@ -36,7 +36,9 @@ export type Frame =
   | { type: "ping" | "pong" }
   | { type: "close"; code: number; reason: string };
 
-/** A WebSocket or a streamed response between a replica and the server. Its frames arrive in order, and at most once. */
+/**
+ * A WebSocket or a streamed response between a replica and the server. Its frames arrive in order, and at most once.
+ */
 export interface Connection {
   /** The index of the replica that opened this connection. */
   readonly client: number;
@@ -55,11 +57,16 @@ export interface Uplink {
   sendFrame(connection: Connection, frame: Frame): void;
   /** Reports that a socket has closed, after which a correct application may throw. */
   noteDisconnect(): void;
-  /** Reports an exception that the application has caught and logged, or that the server has turned into a 500 response. */
+  /**
+   * Reports an exception that the application has caught and logged, or that the server has turned into a 500 response.
+   */
   noteCaughtError(error: unknown): void;
 }
 
-/** The modules, globals and storage of a replica or server, from its start until it stops. Call its methods in the replica's process. */
+/**
+ * The modules, globals and storage of a replica or server, from its start until it stops. Call its methods in the
+ * replica's process.
+ */
 export interface Sandbox {
   /** Passes a request to the server's handler. */
   serve(request: HttpRequest): Promise<HttpResponse>;
@@ -99,7 +106,10 @@ export interface Environment {
 export const SHARE_MODULES_ADVICE =
   "If top-level code must run only once, and no module keeps a replica's state, add `sharesModules: true`.";
 
-/** The error that a client's `api` call throws if its request or response is lost. A failed `fetch` has it as its `cause`. */
+/**
+ * The error that a client's `api` call throws if its request or response is lost. A failed `fetch` has it as its
+ * `cause`.
+ */
 export class NetworkError extends Error {
   override readonly name = "NetworkError";
   readonly code = "ECONNRESET";
@@ -109,8 +119,8 @@ export const isNetworkError = (error: unknown): boolean =>
   error instanceof NetworkError || (error instanceof TypeError && error.cause instanceof NetworkError);
 
 /**
- * The close frame that both ends of a WebSocket or stream receive when the connection breaks. RFC 6455 reserves code 1006 for an
- * abnormal closure.
+ * The close frame that both ends of a WebSocket or stream receive when the connection breaks. RFC 6455 reserves code
+ * 1006 for an abnormal closure.
  */
 export const ABNORMAL_CLOSE = { type: "close", code: 1006, reason: "" } as const satisfies Frame;
 
@@ -122,7 +132,7 @@ export const GATEWAY_ERROR: HttpResponse = {
 };
 
 /**
- * A placeholder response for a request whose connection the server closed without responding. Its status is 0, like a network error's
- * in the Fetch standard.
+ * A placeholder response for a request whose connection the server closed without responding. Its status is 0, like a
+ * network error's in the Fetch standard.
  */
 export const HANG_UP: HttpResponse = { status: 0, headers: [], body: new Uint8Array() };

@@ -1,21 +1,26 @@
-// Chooses which lines of a counterexample's timeline the report shows. All actions and faults are shown, but only some messages,
-// because a full sync can have hundreds.
+// Chooses which lines of a counterexample's timeline the report shows. All actions and faults are shown, but only some
+// messages, because a full sync can have hundreds.
 import { TEMPORARY_REVERT } from "../oracles/registry.ts";
 import type { Failure } from "../world/world.ts";
 import type { RequestLine } from "./fold-requests.ts";
 
 export interface TimelineLine extends RequestLine {
-  /** True if the line was logged while all replicas were syncing without faults. The report omits such lines unless they explain the failure. */
+  /**
+   * True if the line was logged while all replicas were syncing without faults. The report omits such lines unless they
+   * explain the failure.
+   */
   isInExchange: boolean;
 }
 
 /**
- * The most messages that a report shows from the failing sync. This limit is for messages that changed data, and the next is for those
- * to or from a diverged replica that did not repair it.
+ * The most messages that a report shows from the failing sync. This limit is for messages that changed data, and the
+ * next is for those to or from a diverged replica that did not repair it.
  */
 const MAX_CHANGES_SHOWN = 20;
 const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;
-/** How many rejected messages, and how many cache hits, a report shows. They change no data, but can cause the failure. */
+/**
+ * How many rejected messages, and how many cache hits, a report shows. They change no data, but can cause the failure.
+ */
 const MAX_REFUSALS_SHOWN = 3;
 
 const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set([
@@ -66,8 +71,8 @@ export function selectLines(
 }
 
 /**
- * Finds the first message that brought each written value to the server. These uploads often cause the failure, but change no view,
- * because a server has none.
+ * Finds the first message that brought each written value to the server. These uploads often cause the failure, but
+ * change no view, because a server has none.
  */
 function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
   const uploaded = new Set<string>();
@@ -82,7 +87,8 @@ function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
 /** Lists the first few distinct messages of the two diverged replicas, to show that syncing did not repair them. */
 function findFutileMessages(lines: readonly TimelineLine[], failure: Failure | undefined): TimelineLine[] {
   if (!failure || FAILURES_WITHOUT_DIVERGENCE.has(failure.oracle) || failure.about === TEMPORARY_REVERT) return [];
-  // Keep a response only if its request is also in `lines`. A response to an earlier request may reflect outdated server state.
+  // Keep a response only if its request is also in `lines`. A response to an earlier request may reflect outdated
+  // server state.
   const requests = new Set(lines.filter(({ step }) => step.region === 0).map(({ request }) => request));
   const messages = withoutRepeats(
     lines.filter(({ step, request }) => step.received && (!request || requests.has(request))),

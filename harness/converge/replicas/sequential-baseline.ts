@@ -1,4 +1,5 @@
-// The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
+// The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync
+// after each action.
 import { Random } from "../../core/random-stream.ts";
 import { World } from "../world/world.ts";
 import { passTime } from "./absence.ts";
@@ -10,7 +11,10 @@ import { runWithReplicas } from "./run-schedule.ts";
 import type { RecordedChoice } from "./steps.ts";
 import type { ReplicaVirtualTime } from "./time.ts";
 
-/** An action to repeat. With `times`, its replica runs it that often before the next sync. `picks` replaces its random arguments. */
+/**
+ * An action to repeat. With `times`, its replica runs it that often before the next sync. `picks` replaces its random
+ * arguments.
+ */
 export type BaselineAction = ActionRecord & { times?: number; picks?: RecordedChoice[] };
 
 /** Lets the replica of the last action make all actions. */
@@ -22,20 +26,29 @@ export function moveToOneReplica(records: readonly ActionRecord[]): BaselineActi
 export interface BaselineRun {
   /** The view on which all replicas agree after the last action. */
   view: unknown;
-  /** One entry per action, with the view that all replicas had before it. `act` is undefined if the action was skipped for lack of an item to act on. */
+  /**
+   * One entry per action, with the view that all replicas had before it. `act` is undefined if the action was skipped
+   * for lack of an item to act on.
+   */
   turns: { viewBefore: unknown; act: ActionRecord | undefined }[];
 }
 
-/** The settings that differ between reruns of the same actions. Fields that then differ too are random ids or timestamps, and are not compared. */
+/**
+ * The settings that differ between reruns of the same actions. Fields that then differ too are random ids or
+ * timestamps, and are not compared.
+ */
 interface RerunTiming {
   startOffsetMs: number;
-  /** If true, the run lets as little time pass as possible, so that data with a TTL does not expire. Clocks then advance only between actions. */
+  /**
+   * If true, the run lets as little time pass as possible, so that data with a TTL does not expire. Clocks then advance
+   * only between actions.
+   */
   minimisesElapsedTime: boolean;
   /** How far the wall clocks advance after the action with this index. */
   gapMs(turn: number): number;
   /**
-   * How long a replica was offline in the original schedule. Gaps at least this long also fire timers, so that cleanup jobs expire the
-   * same data.
+   * How long a replica was offline in the original schedule. Gaps at least this long also fire timers, so that cleanup
+   * jobs expire the same data.
    */
   absenceMs: number;
 }
@@ -43,18 +56,27 @@ interface RerunTiming {
 /** Shifting the start time by this offset changes every date field, from the year to the millisecond. */
 const CLOCK_START_OFFSET_MS = ((400 * 24 + 13) * 3_600 + 17 * 60 + 23) * 1_000 + 457;
 const SHORT_ACTION_GAP_MS = 10;
-/** Some reruns wait at least this long between actions, to reveal fields that depend on elapsed time, such as an age in seconds. */
+/**
+ * Some reruns wait at least this long between actions, to reveal fields that depend on elapsed time, such as an age in
+ * seconds.
+ */
 const LONG_ACTION_GAP_MS = 1_000;
 /**
- * The number of reruns needed to find all fields that vary between runs, such as timestamps and random ids. The chance that two random
- * ids sort the same way in 24 runs is 1 in 8 million.
+ * The number of reruns needed to find all fields that vary between runs, such as timestamps and random ids. The chance
+ * that two random ids sort the same way in 24 runs is 1 in 8 million.
  */
 const BASELINE_RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
 
-/** The runs that compute expected results use their own simulation state (`World`), so that they do not inflate the reported coverage. */
+/**
+ * The runs that compute expected results use their own simulation state (`World`), so that they do not inflate the
+ * reported coverage.
+ */
 const baselineSimulationCache = new WeakMap<World, World>();
 
-/** Computes the expected results of a list of actions, by running them sequentially without faults. Callers add runs only while a mismatch remains unexplained. */
+/**
+ * Computes the expected results of a list of actions, by running them sequentially without faults. Callers add runs
+ * only while a mismatch remains unexplained.
+ */
 export class SequentialBaseline {
   readonly runs: BaselineRun[] = [];
   private readonly execution: ScheduleExecution;
@@ -75,7 +97,10 @@ export class SequentialBaseline {
     return this.runs.length >= this.runsNeeded;
   }
 
-  /** Runs the actions sequentially once more. Returns false if that run failed or never became idle; the main search reports such failures. */
+  /**
+   * Runs the actions sequentially once more. Returns false if that run failed or never became idle; the main search
+   * reports such failures.
+   */
   async addRun(): Promise<boolean> {
     const outcome = await runControl(this.execution, this.records, this.runs.length, this.vary(this.runs.length));
     if (outcome === undefined) return false;
@@ -91,8 +116,8 @@ export class SequentialBaseline {
   }
 
   /**
-   * Chooses the delays between actions for one rerun. Rerun 0 uses short delays, rerun 1 uses delays longer than the original
-   * schedule's clock skew, and rerun 2 copies the original delays. Later reruns mix short and long ones.
+   * Chooses the delays between actions for one rerun. Rerun 0 uses short delays, rerun 1 uses delays longer than the
+   * original schedule's clock skew, and rerun 2 copies the original delays. Later reruns mix short and long ones.
    */
   private vary(number: number): RerunTiming {
     const { records, execution } = this;
@@ -143,14 +168,14 @@ async function runControl(
 }
 
 /**
- * Creates an unchecked rerun that supplies reference results for `original`. Rerun 0 uses the same random numbers, and later reruns
- * use different ones.
+ * Creates an unchecked rerun that supplies reference results for `original`. Rerun 0 uses the same random numbers, and
+ * later reruns use different ones.
  */
 export function beginControlRun(original: ScheduleExecution, rerun: number, startOffsetMs: number): ScheduleExecution {
   const { world } = original;
   const baseline = getBaselineWorld(world);
-  // Give each rerun its own random seed. The rerun's number goes into bits 26 and up, because the replica's index and restart count
-  // are later added to the lower bits.
+  // Give each rerun its own random seed. The rerun's number goes into bits 26 and up, because the replica's index and
+  // restart count are later added to the lower bits.
   const randomSeed = world.randomSeed + 2 ** 26 * rerun;
   const startMs = world.startMs + startOffsetMs;
   baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);
@@ -195,7 +220,8 @@ async function runSequentially(
     const firesTimers = absenceMs > 0 && gap >= absenceMs;
     if (firesTimers) await passTimeWithRunningClocks(execution, gap);
     else execution.moveClocks(gap);
-    // The clock jump may have expired data. Read the views and sync again, because applications remove expired data only then.
+    // The clock jump may have expired data. Read the views and sync again, because applications remove expired data
+    // only then.
     if (firesTimers || (gap > SHORT_ACTION_GAP_MS && devices.time.hadClockReads)) {
       await execution.readViews();
       assertIdle(await syncUntilViewsAgree(execution));
@@ -209,8 +235,8 @@ async function runSequentially(
 async function passTimeWithRunningClocks(execution: ScheduleExecution, ms: number): Promise<void> {
   const { time } = execution.devices;
   if (!time.stopsWallClocks) return await passTime(execution, ms);
-  // A running wall clock includes the elapsed virtual time, and a frozen one does not. Offset the clocks when switching, so that they
-  // do not jump.
+  // A running wall clock includes the elapsed virtual time, and a frozen one does not. Offset the clocks when
+  // switching, so that they do not jump.
   execution.moveClocks(-time.nowMs);
   time.stopsWallClocks = false;
   await passTime(execution, ms);

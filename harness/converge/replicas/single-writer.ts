@@ -1,5 +1,5 @@
-// The SYNC-CHANGED check: while only one replica has written, there are no conflicts, so a sync must not revert that replica's writes. A sequential baseline
-// misses such a bug if it needs no fault, or is visible only between two syncs.
+// The SYNC-CHANGED check: while only one replica has written, there are no conflicts, so a sync must not revert that
+// replica's writes. A sequential baseline misses such a bug if it needs no fault, or is visible only between two syncs.
 import { TEMPORARY_REVERT } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
@@ -8,7 +8,10 @@ import { listGeneratedStrings, listKeysAndPrimitives, listWrittenValues } from "
 import type { Device } from "./device.ts";
 import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 
-/** The shortest TTL that an application is assumed to use. Data that disappears sooner than this after being written is a bug, and not an expiry. */
+/**
+ * The shortest TTL that an application is assumed to use. Data that disappears sooner than this after being written is
+ * a bug, and not an expiry.
+ */
 const MIN_DATA_TTL_MS = 100;
 
 /** A reverted write: the only replica that has written showed `actual` instead of its own changes (`expected`). */
@@ -27,21 +30,27 @@ export class SingleWriterCheck {
   /** The view that the last action produced. Set only if a later sync changed that view without reverting a write. */
   private replaced: { view: unknown } | undefined;
   /**
-   * The names of the actions that are known to change the view without waiting for the server. If such an action changes nothing, it
-   * is a no-op, and no later sync will apply it.
+   * The names of the actions that are known to change the view without waiting for the server. If such an action
+   * changes nothing, it is a no-op, and no later sync will apply it.
    */
   private readonly localActions = new Set<string>();
-  /** Whether a sync has put a new value in the place of one that an action wrote. That may be a server's correction, or corruption. */
+  /**
+   * Whether a sync has put a new value in the place of one that an action wrote. That may be a server's correction, or
+   * corruption.
+   */
   private hasLostWrittenValue = false;
   private last: ActionRecord | undefined;
   private firstWallMs = 0;
   /**
-   * A reverted write that a later sync may still restore. With `environment`, reporting waits for a full sync, so that a temporary
-   * revert cannot mask a permanent loss.
+   * A reverted write that a later sync may still restore. With `environment`, reporting waits for a full sync, so that
+   * a temporary revert cannot mask a permanent loss.
    */
   private openRevert: Revert | undefined;
   private firstTemporaryRevert: Revert | undefined;
-  /** The view right after an action that raced with a sync, and the unique values that the action wrote, to check that the sync does not erase them. */
+  /**
+   * The view right after an action that raced with a sync, and the unique values that the action wrote, to check that
+   * the sync does not erase them.
+   */
   private intermediate: { view: unknown; fresh: readonly string[] } | undefined;
   /**
    * Whether the writer's view can be checked now.
@@ -65,8 +74,8 @@ export class SingleWriterCheck {
   }
 
   /**
-   * Whether a full sync must first decide if a reverted write is permanently lost, because the next step would change the expected
-   * data.
+   * Whether a full sync must first decide if a reverted write is permanently lost, because the next step would change
+   * the expected data.
    */
   mustSettleRevertBefore({ event }: RecordedStep): boolean {
     return this.hasOpenRevert && ["action", "backlog", "absence", "restore"].includes(event);
@@ -77,7 +86,10 @@ export class SingleWriterCheck {
     if (this.openRevert) this.fail({ ...this.openRevert, actual: this.openRevert.device.view });
   }
 
-  /** Fails the schedule if a write disappeared and later came back. Call it last, so that more serious failures take precedence. */
+  /**
+   * Fails the schedule if a write disappeared and later came back. Call it last, so that more serious failures take
+   * precedence.
+   */
   failIfTemporarilyReverted(): void {
     if (!this.firstTemporaryRevert || this.world.failure) return;
     this.fail(this.firstTemporaryRevert, "in between, ");
@@ -100,8 +112,8 @@ export class SingleWriterCheck {
   }
 
   /**
-   * Stops checking that syncs preserve the only writer's data. Call it when the correct view becomes unknown, for example after a
-   * debounced action or a restore from backup.
+   * Stops checking that syncs preserve the only writer's data. Call it when the correct view becomes unknown, for
+   * example after a debounced action or a restore from backup.
    */
   disable(): void {
     this.state = "off";
@@ -131,7 +143,10 @@ export class SingleWriterCheck {
     this.expected = device.view;
   }
 
-  /** Whether the writer shows its writes again. The server may have added fields meanwhile, so it is enough that the lost values are back. */
+  /**
+   * Whether the writer shows its writes again. The server may have added fields meanwhile, so it is enough that the
+   * lost values are back.
+   */
   private isRestored({ device: { view }, expected, actual }: Revert): boolean {
     const [now, wanted, reverted] = [view, expected, actual].map((each) => listGeneratedStrings(each).sort());
     return same(view, expected) || (same(now, wanted) && !same(now, reverted));
@@ -166,7 +181,10 @@ export class SingleWriterCheck {
     return hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_DATA_TTL_MS;
   }
 
-  /** Whether the last action's result may legitimately change in a later sync, because the server has yet to apply it, or has rejected it. */
+  /**
+   * Whether the last action's result may legitimately change in a later sync, because the server has yet to apply it,
+   * or has rejected it.
+   */
   private mayShowLater(): boolean {
     const act = this.last!;
     if (act.outcome === "open") return false;
@@ -200,8 +218,8 @@ export class SingleWriterCheck {
   }
 
   /**
-   * Whether a sync's change to the view reverted a write. A change that introduces a new value is no revert, because a server may add
-   * ids or timestamps. The sequential baseline fails such a change if it depends on a fault.
+   * Whether a sync's change to the view reverted a write. A change that introduces a new value is no revert, because a
+   * server may add ids or timestamps. The sequential baseline fails such a change if it depends on a fault.
    */
   private revertsWrite(view: unknown): boolean {
     const { expected, earlier } = this;

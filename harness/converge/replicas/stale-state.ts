@@ -1,5 +1,6 @@
-// The STALE-STATE check: a whole state contains its sender's earlier states, so merging one of those afterwards must change nothing. A
-// later sync often repairs the damage, such as a deleted row that returns, so the final views do not show it.
+// The STALE-STATE check: a whole state contains its sender's earlier states, so merging one of those afterwards must
+// change nothing. A later sync often repairs the damage, such as a deleted row that returns, so the final views do not
+// show it.
 import { STALE_STATE, TEMPORARY_REVERT } from "../oracles/registry.ts";
 import { same, showBeside } from "../values.ts";
 import type { World } from "../world/world.ts";
@@ -29,7 +30,10 @@ export class StaleStateCheck {
     this.execution = execution;
   }
 
-  /** Call this before a message arrives. For a stale state, it returns a function to call once the state has been merged. */
+  /**
+   * Call this before a message arrives. For a stale state, it returns a function to call once the state has been
+   * merged.
+   */
   beginArrival(message: number, device: Device): (() => true) | undefined {
     const { world, devices } = this.execution;
     if (devices.application.transfer?.isOpaque !== false) return undefined;

@@ -51,20 +51,21 @@ const LONG_TEST_THRESHOLD_STEPS = 200;
 const MESSAGES_PER_SYNC_CHOICES = [0, 0, 0, 1, 2, 3, DELIVER_ALL_MESSAGES, DELIVER_ALL_MESSAGES];
 
 /**
- * Fully random (`free`) schedules have too many concurrent actions to compare with a sequential baseline, so some schedules are constrained:
+ * Fully random (`free`) schedules have too many concurrent actions to compare with a sequential baseline, so some
+ * schedules are constrained:
  * - `sequential`: a replica acts only after it has seen all earlier actions. Faults happen between the actions.
  * - `pair`: a few sequential actions, followed by two concurrent ones, without faults.
  */
 type ConcurrencyPattern = "free" | "sequential" | "pair";
 const CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "sequential", "pair"];
 /**
- * The kinds of schedule to draw from when testing races between async calls. Fully random (`free`) schedules are favoured, because
- * their many actions give the most chances to hit a race window that lasts only one microtask.
+ * The kinds of schedule to draw from when testing races between async calls. Fully random (`free`) schedules are
+ * favoured, because their many actions give the most chances to hit a race window that lasts only one microtask.
  */
 const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "free", "pair"];
 /**
- * The possible numbers of user actions in a schedule that limits concurrency, from which one is drawn. In a `sequential` schedule no
- * actions are concurrent, and in a `pair` schedule only the last two are.
+ * The possible numbers of user actions in a schedule that limits concurrency, from which one is drawn. In a
+ * `sequential` schedule no actions are concurrent, and in a `pair` schedule only the last two are.
  */
 const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
 /** One schedule in N deliberately races two message handlers (see race.ts). N depends on the kind of schedule. */
@@ -73,29 +74,35 @@ const MESSAGE_RACE_ONE_IN = { free: 6, sequential: 3, pair: 2 };
 const MAX_STEPS_AFTER_LAST_ACTION = 24;
 
 /**
- * One schedule in this many does not fire short timers at the end of each step, so that later steps can run in the middle of an async
- * storage write.
+ * One schedule in this many does not fire short timers at the end of each step, so that later steps can run in the
+ * middle of an async storage write.
  */
 const LEAVE_TIMERS_PENDING_ONE_IN = 3;
 /**
- * In schedules that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can
- * overtake another.
+ * In schedules that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that
+ * one sync can overtake another.
  */
 const TIMERS_TO_FIRE_CHOICES = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
 const SHORT_WAIT_CHOICES_MS = [1, 1, 2, 5];
 
 /**
- * The percentage of schedules that start with a scripted long offline period or lagging clock. Applications that seemed not to use
- * time still get a few, in case profiling missed it.
+ * The percentage of schedules that start with a scripted long offline period or lagging clock. Applications that seemed
+ * not to use time still get a few, in case profiling missed it.
  */
 const PLANNED_PERCENT = {
   usingTime: { absence: 12, laggingOverwrite: 4 },
   other: { absence: 2, laggingOverwrite: 0 },
 };
-/** How many random steps follow a long offline period. Usually none, so that the result stays comparable with a sequential run. */
+/**
+ * How many random steps follow a long offline period. Usually none, so that the result stays comparable with a
+ * sequential run.
+ */
 const STEPS_AFTER_ABSENCE_CHOICES = [0, 0, 0, 8, 24];
 
-/** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
+/**
+ * Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent
+ * failure cannot mask the others.
+ */
 export class StepGenerator {
   private readonly devices: DeviceCluster;
   private readonly schedule: Int32Array;
@@ -107,14 +114,20 @@ export class StepGenerator {
   private readonly leavesTimersPending: boolean;
   private readonly hasOverlaps: boolean;
   private readonly prefersHotItems: boolean;
-  /** The number of steps to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
+  /**
+   * The number of steps to run. A third of the schedules stop early, because later actions often overwrite a wrong
+   * value.
+   */
   private events: number;
   private readonly history: ActionHistory;
   private readonly shape: ConcurrencyPattern = "free";
   private readonly maxActions: number = Number.POSITIVE_INFINITY;
   /** The index of the replica that was chosen for the next action, while that action waits for all replicas to sync. */
   private nextWriter: number | undefined;
-  /** Whether to set a replica's clock back just before its action. Random clock faults rarely hit the replica that writes next. */
+  /**
+   * Whether to set a replica's clock back just before its action. Random clock faults rarely hit the replica that
+   * writes next.
+   */
   private stepsClockBack = false;
   private isEnding = false;
   private last: ActionStep | undefined;
@@ -199,7 +212,8 @@ export class StepGenerator {
     const { world, network, replicas } = this.devices;
     const at = HEADER + event * STRIDE;
     const [drawn, a, b] = [EVENT_KINDS[schedule[at]!]!, schedule[at + 1]!, schedule[at + 2]!];
-    // If all replicas sync between actions, inject a lost message instead of a network partition, because the sync would immediately heal a partition.
+    // If all replicas sync between actions, inject a lost message instead of a network partition, because the sync
+    // would immediately heal a partition.
     const kind = this.shape === "sequential" && (drawn === "cut" || drawn === "heal") ? "lose" : drawn;
     const id = event + 1;
     const { index } = replicas[a % replicas.length]!;
@@ -218,8 +232,8 @@ export class StepGenerator {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
       return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(MESSAGES_PER_SYNC_CHOICES) };
     }
-    // Skip waits and clock jumps after scripted steps, because they could keep a replica offline beyond the application's
-    // `maxOfflineMs`.
+    // Skip waits and clock jumps after scripted steps, because they could keep a replica offline beyond the
+    // application's `maxOfflineMs`.
     if (kind === "clock" && this.plannedSteps.length > 0) return undefined;
     if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
       return makeWaitStep(id, this.draw(WAIT_DURATIONS_MS));
@@ -232,8 +246,8 @@ export class StepGenerator {
   }
 
   /**
-   * Whether this kind of step may come next in a schedule that limits concurrency. Its final view is checked against a run of the same
-   * actions in sequence, which works only for few actions that barely overlap.
+   * Whether this kind of step may come next in a schedule that limits concurrency. Its final view is checked against a
+   * run of the same actions in sequence, which works only for few actions that barely overlap.
    */
   private allows(kind: EventKind, event: number): boolean {
     const { records, isSequential } = this.history;
@@ -242,7 +256,8 @@ export class StepGenerator {
       this.events = Math.min(this.events, event + this.random.below(MAX_STEPS_AFTER_LAST_ACTION));
     }
     if (kind === "operation") return !this.isEnding;
-    // After two concurrent actions, allow single message deliveries, because their order can decide whether an update is lost.
+    // After two concurrent actions, allow single message deliveries, because their order can decide whether an update
+    // is lost.
     return this.shape === "sequential" || (this.isEnding && this.hasOverlaps && kind === "deliver");
   }
 
@@ -256,8 +271,8 @@ export class StepGenerator {
       const rival = this.draw(devices.replicas.filter(({ index }) => index !== previous));
       return this.chooseAction(id, REGION_IDS[rival.index]!, random.below(4) === 0);
     }
-    // Decide whether the previous action's replica also runs the next action. In a schedule that ends with two concurrent actions, all
-    // earlier actions run on one replica, so that no sync is needed between them.
+    // Decide whether the previous action's replica also runs the next action. In a schedule that ends with two
+    // concurrent actions, all earlier actions run on one replica, so that no sync is needed between them.
     const staysWithWriter = this.shape === "pair" ? left > 2 : random.below(4) === 0;
     const writer = nextWriter ?? (staysWithWriter ? previous : drawn);
     const hasUnseenActions = history.listUnseenActions(writer).length > 0;
@@ -273,8 +288,8 @@ export class StepGenerator {
     }
     this.stepsClockBack = this.hasClockFaults;
     this.nextWriter = undefined;
-    // End the schedule if the replica may still lack an earlier change after syncing, because its next action would be concurrent with
-    // that change.
+    // End the schedule if the replica may still lack an earlier change after syncing, because its next action would be
+    // concurrent with that change.
     this.isEnding = hasUnseenActions;
     if (hasUnseenActions) this.events = id;
     return hasUnseenActions ? undefined : this.chooseAction(id, REGION_IDS[writer]!, false);
@@ -302,8 +317,8 @@ export class StepGenerator {
     const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
     else if (this.shape === "sequential") race.beginSometimes([writer], ["repeat"]);
-    // After two concurrent actions, let their messages race. Do not duplicate any, because lost updates are checked only in schedules
-    // without faults.
+    // After two concurrent actions, let their messages race. Do not duplicate any, because lost updates are checked
+    // only in schedules without faults.
     else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 

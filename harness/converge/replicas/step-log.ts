@@ -1,4 +1,5 @@
-// Builds the readable steps of a counterexample. One schedule step can produce several lines, such as a sync and its messages.
+// Builds the readable steps of a counterexample. One schedule step can produce several lines, such as a sync and its
+// messages.
 
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
@@ -27,7 +28,10 @@ interface Endpoint {
 
 type Explanation = Pick<ConvergeFailure, "harm" | "lockedOut">;
 
-/** The checks that compare two views. Only their failures have a differing value that can be traced through the messages. */
+/**
+ * The checks that compare two views. Only their failures have a differing value that can be traced through the
+ * messages.
+ */
 const COMPARING_ORACLES = [
   "DIVERGED",
   "LATE-JOINER",
@@ -150,7 +154,10 @@ export class StepLog {
     line.lost = [...(line.lost ?? []), ...listExtraValues(earlier.at(-1), view)];
   }
 
-  /** Returns the counterexample's steps and the index of the failing one. `isIdle` is true if the failure came after the last step, in the final checks. */
+  /**
+   * Returns the counterexample's steps and the index of the failing one. `isIdle` is true if the failure came after the
+   * last step, in the final checks.
+   */
   conclude(
     failure: Failure | undefined,
     isIdle: boolean,
@@ -167,7 +174,10 @@ export class StepLog {
     return { steps, failedAt: isIdle ? steps.length : Math.max(0, steps.length - 1) };
   }
 
-  /** Traces the lost or resurrected value through the logged messages, and marks the steps that the report must show as evidence. */
+  /**
+   * Traces the lost or resurrected value through the logged messages, and marks the steps that the report must show as
+   * evidence.
+   */
   private explain(failure: Failure, hasServer: boolean): Explanation {
     const { oracle, region, comparedWith, expectedViews, expected } = failure;
     if (!COMPARING_ORACLES.includes(oracle)) return {};
@@ -203,7 +213,10 @@ export class StepLog {
     return region && reason && replies.every(isRefused) ? { region, reason } : undefined;
   }
 
-  /** Removes the sends of messages whose delivery the report omits. The sequence diagram would otherwise draw them as never delivered. */
+  /**
+   * Removes the sends of messages whose delivery the report omits. The sequence diagram would otherwise draw them as
+   * never delivered.
+   */
   private hideOmittedMessages(steps: readonly ConvergeStep[]): void {
     const omitted = new Set(this.lines.map(({ step }) => step.received?.number));
     for (const { received } of steps) omitted.delete(received?.number);

@@ -1,4 +1,5 @@
-// The replayable steps that are specific to `defineReplicas` applications. Clock, link and restart steps are in world/recorded-steps.ts.
+// The replayable steps that are specific to `defineReplicas` applications. Clock, link and restart steps are in
+// world/recorded-steps.ts.
 import { z } from "zod";
 import { REGION_IDS } from "../world/region.ts";
 import { listShorterAbsences } from "./absence-length.ts";
@@ -16,7 +17,10 @@ const recordedChoiceSchema = z.strictObject({
   fresh: z.string().optional(),
 });
 
-/** A sync or message delivery that races with a step on the same replica. `turns` is the delay between their starts (see MAX_MICROTASK_DELAY). */
+/**
+ * A sync or message delivery that races with a step on the same replica. `turns` is the delay between their starts (see
+ * MAX_MICROTASK_DELAY).
+ */
 const concurrentCallSchema = z.strictObject({
   call: z.enum(["receive", "sync"]),
   isFirst: z.boolean(),
@@ -24,18 +28,24 @@ const concurrentCallSchema = z.strictObject({
 });
 const beside = concurrentCallSchema.optional();
 
-/** Describes a second call that races with a message handler. It starts after the handler has awaited `timers` timers, and may deliver the same message again. */
+/**
+ * Describes a second call that races with a message handler. It starts after the handler has awaited `timers` timers,
+ * and may deliver the same message again.
+ */
 const callDuringDeliverySchema = concurrentCallSchema.extend({
   call: z.enum(["receive", "sync", "repeat"]),
   timers: wholeNumber.max(100).optional(),
 });
 
-/** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
+/**
+ * Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's
+ * messages on the link.
+ */
 const messageIdFields = { region, to: region, sentIn: wholeNumber, nth: wholeNumber };
 
 /**
- * How many short timers a step fires. Default: all of them. A call that waits for an unfired timer stays pending, and races with later
- * steps.
+ * How many short timers a step fires. Default: all of them. A call that waits for an unfired timer stays pending, and
+ * races with later steps.
  */
 const maxTimers = wholeNumber.max(100).optional();
 
@@ -71,7 +81,8 @@ export const appStepSchemas = [
   }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
-  // Lets time pass on all replicas. With `endsAtMessage`, the wait ends as soon as the replica `region` sends a message.
+  // Lets time pass on all replicas. With `endsAtMessage`, the wait ends as soon as the replica `region` sends a
+  // message.
   z.strictObject({
     event: z.literal("wait"),
     id,
@@ -80,8 +91,8 @@ export const appStepSchemas = [
     maxTimers,
     endsAtMessage: z.boolean().optional(),
   }),
-  // Takes one replica offline for `ms`, while the others keep syncing. With `hasPunctualDay`, no timers are skipped on the last day,
-  // so that daily jobs run.
+  // Takes one replica offline for `ms`, while the others keep syncing. With `hasPunctualDay`, no timers are skipped on
+  // the last day, so that daily jobs run.
   z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
   // Runs one action `count` times, without a sync in between.
   z.strictObject({ event: z.literal("backlog"), id, region, name: z.string(), count: wholeNumber.max(100_000) }),
@@ -101,8 +112,8 @@ export const BACKLOG_CHANGES = 1_100;
 /** A limit on message deliveries that is high enough for a sync to run to completion. */
 export const DELIVER_ALL_MESSAGES = 64;
 /**
- * The delay between two racing calls is stored as one number. Up to this value, it is a count of microtasks. This value plus 1 means
- * one `setImmediate`, and each further increment means 1 ms.
+ * The delay between two racing calls is stored as one number. Up to this value, it is a count of microtasks. This value
+ * plus 1 means one `setImmediate`, and each further increment means 1 ms.
  */
 export const MAX_MICROTASK_DELAY = 32;
 export const WAIT_DURATIONS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
@@ -128,7 +139,10 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
   return [...(limit === undefined ? [] : [firingAllTimers]), ...listSimplerStepVariants(step, actions)];
 }
 
-/** Lists the sizes that the shrinker tries for a backlog, smallest first. Limits are usually round, so it tries one change more. */
+/**
+ * Lists the sizes that the shrinker tries for a backlog, smallest first. Limits are usually round, so it tries one
+ * change more.
+ */
 const listSmallerBacklogs = (count: number): number[] =>
   [0, 10, 20, 25, 50, 100, 200, 250, 500, 1_000].map((limit) => limit + 1).filter((size) => size < count);
 
@@ -147,7 +161,8 @@ function listSimplerStepVariants(
   const { beside: second, ...alone } = step;
   const forms: AppStep[] = second ? [alone] : [];
   if (step.event === "arrive") return forms;
-  // Try replacing the action with each one that is defined before it. If the test still fails, the failure does not depend on this action.
+  // Try replacing the action with each one that is defined before it. If the test still fails, the failure does not
+  // depend on this action.
   for (const name of actions.slice(0, actions.indexOf(step.name))) forms.push({ ...step, name });
   for (const [at, { index = 0 }] of step.picks.entries()) {
     for (const less of index > 0 ? [0, Math.floor(index / 2)] : [])
@@ -157,8 +172,8 @@ function listSimplerStepVariants(
 }
 
 /**
- * Lists variants of a step in which its two racing calls run one after the other, so that the shrinker can test whether a failure
- * needs the race. The new steps keep the original's id, and therefore its random numbers.
+ * Lists variants of a step in which its two racing calls run one after the other, so that the shrinker can test whether
+ * a failure needs the race. The new steps keep the original's id, and therefore its random numbers.
  */
 export function listSequentialVariants(step: AppStep, regions: readonly string[]): AppStep[][] {
   if (!("beside" in step) || step.beside === undefined) return [];
@@ -167,8 +182,8 @@ export function listSequentialVariants(step: AppStep, regions: readonly string[]
   if (alone.event === "arrive" && second.call === "repeat") return [[alone, { ...alone, event: "repeat" }]];
   const own = step.event === "arrive" ? step.to : step.region;
   const peers = regions.filter((peer) => peer !== own);
-  // Turn the second of the racing calls into its own step. For a delivery, the message id deliberately matches nothing, so that a
-  // replay delivers the oldest pending message.
+  // Turn the second of the racing calls into its own step. For a delivery, the message id deliberately matches nothing,
+  // so that a replay delivers the oldest pending message.
   const others = peers.map(
     (peer): AppStep =>
       second.call === "sync"

@@ -1,5 +1,5 @@
-// Carries the rest of a streamed response, such as server-sent events, as the frames of a connection. Its chunks therefore arrive in order,
-// and a lost chunk breaks the response at both ends.
+// Carries the rest of a streamed response, such as server-sent events, as the frames of a connection. Its chunks
+// therefore arrive in order, and a lost chunk breaks the response at both ends.
 import { BodyStream } from "./body-stream.ts";
 import { ABNORMAL_CLOSE, type Connection, type Frame, type HttpRequest } from "./sandbox.ts";
 
@@ -13,8 +13,8 @@ export class StreamedResponse implements Connection {
   private readonly send: (from: number, frame: Frame) => void;
 
   /**
-   * @param send puts a frame on the simulated network, from the device with index `from` to the other end of this response's
-   * connection
+   * @param send puts a frame on the simulated network, from the device with index `from` to the other end of this
+   * response's connection
    */
   constructor(client: number, request: HttpRequest, atServer: BodyStream, send: (from: number, frame: Frame) => void) {
     this.client = client;

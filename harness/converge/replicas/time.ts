@@ -1,5 +1,5 @@
-// The simulated clock and event loop of one schedule. Each replica is a virtual process, and Holdfast's own code runs between their
-// events.
+// The simulated clock and event loop of one schedule. Each replica is a virtual process, and Holdfast's own code runs
+// between their events.
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { timersById } from "../../simulation/time/timers.ts";
@@ -30,7 +30,10 @@ class TestDriverProcess extends VirtualProcess {
 }
 
 export class ReplicaVirtualTime extends VirtualTime {
-  /** The current step's id. It seeds the replicas' random numbers, so that they stay the same when shrinking removes earlier steps. */
+  /**
+   * The current step's id. It seeds the replicas' random numbers, so that they stay the same when shrinking removes
+   * earlier steps.
+   */
   stepId = 0;
   hadTimers = false;
   /** Whether any replica has read its wall clock, and whether any has drawn a random number. */
@@ -53,8 +56,8 @@ export class ReplicaVirtualTime extends VirtualTime {
   }
 
   /**
-   * Like `setImmediate`, for Holdfast's own code on a simulated device. Unlike the application's timers, the callback marks the
-   * application as using timers (`hadTimers`) only if it actually fires.
+   * Like `setImmediate`, for Holdfast's own code on a simulated device. Unlike the application's timers, the callback
+   * marks the application as using timers (`hadTimers`) only if it actually fires.
    */
   afterMicrotasks(run: () => void): VirtualEvent {
     const event = super.at(this.nowNs, () => {
@@ -102,7 +105,10 @@ export class ReplicaVirtualTime extends VirtualTime {
     }
   }
 
-  /** Runs the simulated event loop until `work` resolves. `work` may await only `advanceTo`, because the loop does not wait for real I/O. */
+  /**
+   * Runs the simulated event loop until `work` resolves. `work` may await only `advanceTo`, because the loop does not
+   * wait for real I/O.
+   */
   async drive<Value>(work: () => Promise<Value>): Promise<Value> {
     let result: Promise<Value> | undefined;
     let isOver = false;

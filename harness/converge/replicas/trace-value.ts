@@ -1,5 +1,6 @@
-// Traces a lost or resurrected value through a counterexample: when it was written or removed, whether it was sent, which reply lacked
-// it, and what replaced it. It reports only what messages and views show, so it draws no conclusion from encoded messages.
+// Traces a lost or resurrected value through a counterexample: when it was written or removed, whether it was sent,
+// which reply lacked it, and what replaced it. It reports only what messages and views show, so it draws no conclusion
+// from encoded messages.
 import type { HarmedValue } from "../../results/converge-schema.ts";
 import { findStampOf, mayHideValues } from "./abridge-message.ts";
 import type { RequestLine } from "./fold-requests.ts";
@@ -15,8 +16,8 @@ export interface TracedLine extends RequestLine {
 }
 
 /**
- * A value that appears in one replica's view (`shownBy`) but not in another's (`lackedBy`). An undefined index means the expected
- * view.
+ * A value that appears in one replica's view (`shownBy`) but not in another's (`lackedBy`). An undefined index means
+ * the expected view.
  */
 export interface ValueDifference {
   value: string;
@@ -35,8 +36,8 @@ const SERVER = 0;
 const CONFLICTS: readonly (string | undefined)[] = ["Conflict", "Precondition Failed"];
 
 /**
- * What can happen to a written value, in order of priority for the report. "not forwarded" is last, because a server may deliberately
- * drop a conflict's loser.
+ * What can happen to a written value, in order of priority for the report. "not forwarded" is last, because a server
+ * may deliberately drop a conflict's loser.
  */
 const FATES: readonly HarmedValue["fate"][] = [
   "unsent",
@@ -82,15 +83,17 @@ const carries =
 const after = (lines: readonly TracedLine[], line: TracedLine): TracedLine[] => lines.slice(lines.indexOf(line) + 1);
 
 /**
- * Finds the action that wrote a test value such as "v1". Returns undefined if an earlier message has the same text, which may then be
- * a protocol version.
+ * Finds the action that wrote a test value such as "v1". Returns undefined if an earlier message has the same text,
+ * which may then be a protocol version.
  */
 function findWrite(lines: readonly TracedLine[], value: string): TracedLine | undefined {
   const first = lines.find((line) => carries(value)(line) || (isAction(line) && line.step.text.includes(`"${value}"`)));
   return first && isAction(first) ? first : undefined;
 }
 
-/** Finds the response to a request that the replica had already sent, and was still waiting for, when it ran `action`. */
+/**
+ * Finds the response to a request that the replica had already sent, and was still waiting for, when it ran `action`.
+ */
 function findAwaitedReply(lines: readonly TracedLine[], action: TracedLine): TracedLine | undefined {
   const sent = lines.slice(0, lines.indexOf(action)).flatMap(({ step }) => step.sent ?? []);
   const requests = lines.flatMap(({ step, request }) =>
@@ -100,8 +103,8 @@ function findAwaitedReply(lines: readonly TracedLine[], action: TracedLine): Tra
 }
 
 /**
- * Lists the server's messages to `reader` after `upload`. The list ends with the first message that is not merely a response to one of
- * the reader's own uploads.
+ * Lists the server's messages to `reader` after `upload`. The list ends with the first message that is not merely a
+ * response to one of the reader's own uploads.
  */
 function listRepliesAfter(lines: readonly TracedLine[], upload: TracedLine, reader: number): TracedLine[] {
   const later = after(lines, upload);
@@ -120,7 +123,9 @@ function listRepliesAfter(lines: readonly TracedLine[], upload: TracedLine, read
   );
 }
 
-/** Finds a later, successful PUT from another replica that overwrote the uploaded resource without including `value`. */
+/**
+ * Finds a later, successful PUT from another replica that overwrote the uploaded resource without including `value`.
+ */
 const findOverwrite = (lines: readonly TracedLine[], upload: TracedLine, value: string): TracedLine | undefined =>
   after(lines, upload).find((line) => {
     const { http, wasRejected } = line.request ?? {};
@@ -170,7 +175,8 @@ function traceWrite(
   }
   const overwrite = upload && shownBy === undefined && findOverwrite(lines, upload, value);
   if (overwrite) {
-    // A condition does not help a device that already sends one, or that had downloaded the value before it overwrote it.
+    // A condition does not help a device that already sends one, or that had downloaded the value before it overwrote
+    // it.
     const isConditional = overwrite.request!.http!.headers.some(([header]) => /^if-match$/i.test(header));
     const hadValue = lines
       .slice(0, lines.indexOf(overwrite))
@@ -191,8 +197,8 @@ function traceWrite(
 }
 
 /**
- * Detects divergence from a timestamp tie: two replicas keep different writes with equal timestamps, although at least one has
- * received both.
+ * Detects divergence from a timestamp tie: two replicas keep different writes with equal timestamps, although at least
+ * one has received both.
  */
 function traceTie(
   lines: readonly TracedLine[],

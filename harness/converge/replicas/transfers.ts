@@ -27,7 +27,10 @@ export async function loadTransfer(definition: ReplicasDefinition, path: string)
   );
 }
 
-/** Imports the same build (CommonJS or ESM) of a package as the user's application, because the other build would fail `instanceof` checks on its documents. */
+/**
+ * Imports the same build (CommonJS or ESM) of a package as the user's application, because the other build would fail
+ * `instanceof` checks on its documents.
+ */
 async function importFromUserProject<Library>(name: string, path: string): Promise<Library> {
   const load = createRequire(path);
   if (load.resolve(name) in load.cache) return load(name);
@@ -80,8 +83,8 @@ interface AutomergeHandle {
 }
 
 /**
- * Returns a handle through which a merge can replace the application's Automerge document, which is immutable. It is either the user's
- * `DocHandle`, or a wrapper around the property that holds the document.
+ * Returns a handle through which a merge can replace the application's Automerge document, which is immutable. It is
+ * either the user's `DocHandle`, or a wrapper around the property that holds the document.
  */
 function findAutomergeHandle(app: unknown, found: unknown): AutomergeHandle {
   if (typeof (found as AutomergeHandle | undefined)?.update === "function") return found as AutomergeHandle;

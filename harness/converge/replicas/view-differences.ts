@@ -1,4 +1,5 @@
-// Compares two views field by field. Rows are matched by their id, so that one missing row does not make all later rows differ.
+// Compares two views field by field. Rows are matched by their id, so that one missing row does not make all later rows
+// differ.
 import type { ViewChange } from "../../results/converge-schema.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
@@ -7,8 +8,8 @@ const MAX_DIFFERENCES = 8;
 const ID_FIELDS = ["id", "_id", "uuid", "key"];
 
 /**
- * Splits an object into its fields, or an array into its rows. The map's keys are path segments, such as `.title` or `[id="v1"]`.
- * Returns undefined for other values, and for rows without unique ids.
+ * Splits an object into its fields, or an array into its rows. The map's keys are path segments, such as `.title` or
+ * `[id="v1"]`. Returns undefined for other values, and for rows without unique ids.
  */
 function splitIntoParts(value: unknown): ReadonlyMap<string, unknown> | undefined {
   if (!Array.isArray(value)) {
@@ -22,7 +23,10 @@ function splitIntoParts(value: unknown): ReadonlyMap<string, unknown> | undefine
 
 const withoutLeadingDot = (path: string): string => path.replace(/^\./, "");
 
-/** Lists the fields in which `after` differs from the first of the `samples`, except those that vary between the samples, such as timestamps. */
+/**
+ * Lists the fields in which `after` differs from the first of the `samples`, except those that vary between the
+ * samples, such as timestamps.
+ */
 export function listDifferences(samples: readonly unknown[], after: unknown, path = ""): ViewChange[] {
   const [before] = samples;
   if (!differsFromAll(after, samples)) return [];
@@ -47,8 +51,9 @@ export function listDifferences(samples: readonly unknown[], after: unknown, pat
 }
 
 /**
- * Returns the path of a field that is wrongly missing from a row of `view`. The row had the field in `before`, and keeps it in every
- * `sequential` view that contains the row. The usual cause is an edit that recreates a deleted row from the edited fields alone.
+ * Returns the path of a field that is wrongly missing from a row of `view`. The row had the field in `before`, and
+ * keeps it in every `sequential` view that contains the row. The usual cause is an edit that recreates a deleted row
+ * from the edited fields alone.
  */
 export function findLostField(
   view: unknown,

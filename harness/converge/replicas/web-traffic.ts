@@ -60,7 +60,8 @@ export class WebTraffic {
       sendFrame: (connection, body) => {
         if (!connections.has(connection)) return;
         if (body.type === "open" && !device.isConnected && cluster.world.capabilities.survivesLoss) {
-          // Fail an offline device's connection attempt after a timer. Without that delay, an immediate retry would loop forever.
+          // Fail an offline device's connection attempt after a timer. Without that delay, an immediate retry would
+          // loop forever.
           connections.delete(connection);
           setTimeout(() => device.process.sandbox!.receiveFrame(connection, ABNORMAL_CLOSE));
           return;
@@ -73,7 +74,10 @@ export class WebTraffic {
     };
   }
 
-  /** Sends the server's response, if its client still waits for it. @param request undefined for a duplicate of a request */
+  /**
+   * Sends the server's response, if its client still waits for it. @param request undefined for a duplicate of a
+   * request
+   */
   respond(client: Device, request: ApiRequest | undefined, response: HttpResponse): void {
     const { rest, ...head } = response;
     if (!request?.settle) {
@@ -166,15 +170,16 @@ export class WebTraffic {
       `${device.id}: ${describeRequestLine(http)} fails offline`,
       http,
     );
-    // Fail the offline request only after a timer. Otherwise an application that retries immediately would loop forever.
+    // Fail the offline request only after a timer. Otherwise an application that retries immediately would loop
+    // forever.
     await new Promise((resolve) => setTimeout(resolve));
     this.cluster.noteConnectionFault(device);
     throw new NetworkError("the device is offline");
   }
 
   /**
-   * Whether a device's network call should be sent. False for client code that runs on the server as an import side effect: its calls
-   * stay pending, so that it never acts as a replica.
+   * Whether a device's network call should be sent. False for client code that runs on the server as an import side
+   * effect: its calls stay pending, so that it never acts as a replica.
    */
   private reachesServer(device: Device, what: string): boolean {
     if (!this.cluster.world.hasServer)
@@ -189,8 +194,8 @@ export class WebTraffic {
   }
 
   /**
-   * Returns the application's calling file and line. Stack traces are slow, so they are taken only when a failure is rerun for the
-   * report.
+   * Returns the application's calling file and line. Stack traces are slow, so they are taken only when a failure is
+   * rerun for the report.
    */
   private locateCaller(): string | undefined {
     return this.cluster.stepLog && locateError(new Error());

@@ -1,5 +1,6 @@
-// A key pool is the subset of a CRDT's keys and set elements that one schedule operates on, together with the operations to draw from.
-// Pools are small, so that concurrent operations often conflict. They are numbered, and do not depend on the run's seed.
+// A key pool is the subset of a CRDT's keys and set elements that one schedule operates on, together with the
+// operations to draw from. Pools are small, so that concurrent operations often conflict. They are numbered, and do not
+// depend on the run's seed.
 
 import type { CrdtAdapter, OwnOperation } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field, type OperationKind, type SetField } from "../../contracts/crdt-fields.ts";
@@ -7,14 +8,16 @@ import { Random } from "../../core/random-stream.ts";
 import { writeKey } from "../values.ts";
 
 /**
- * The number of key subsets (pools) from which schedules draw their operations. Pool 0 has only the first key and element of each
- * field.
+ * The number of key subsets (pools) from which schedules draw their operations. Pool 0 has only the first key and
+ * element of each field.
  */
 export const POOL_COUNT = 64;
 /** Key pools from this index on restrict their operations to a single field, so that it grows large. */
 const FIRST_SINGLE_FIELD_POOL = 48;
 
-/** The smallest unit of CRDT data that is checked independently: a register, a counter, a list, or one element of a set. */
+/**
+ * The smallest unit of CRDT data that is checked independently: a register, a counter, a list, or one element of a set.
+ */
 export interface Cell {
   readonly index: number;
   readonly group: CellGroup;
@@ -23,14 +26,17 @@ export interface Cell {
 }
 
 /**
- * A field, or one key of a keyed field, whose value is read as a unit. A set has one cell per element, and other types have a single
- * cell.
+ * A field, or one key of a keyed field, whose value is read as a unit. A set has one cell per element, and other types
+ * have a single cell.
  */
 export interface CellGroup {
   readonly field: Field;
   readonly keyed: boolean;
   readonly key: string;
-  /** False if the key is also a property of `Object.prototype`, such as `constructor`, so that reading it needs an own-property check. */
+  /**
+   * False if the key is also a property of `Object.prototype`, such as `constructor`, so that reading it needs an
+   * own-property check.
+   */
   readonly plainKey: boolean;
   readonly cells: Cell[];
   /** The name shown in failure messages, such as `fields.price`. */
@@ -51,8 +57,8 @@ export interface FieldGroups {
 }
 
 /**
- * The keys and set elements that one schedule operates on. Most pools are small, because most bugs need two operations on the same
- * key.
+ * The keys and set elements that one schedule operates on. Most pools are small, because most bugs need two operations
+ * on the same key.
  */
 export interface KeyPool {
   readonly groups: readonly CellGroup[];
@@ -70,8 +76,8 @@ export interface KeyPool {
 type Fields = Pick<CrdtAdapter, "fields" | "operations">;
 
 /**
- * Builds key pool `number`: a subset of the CRDT's keys, and the operations to draw from. The result does not depend on the run's
- * seed.
+ * Builds key pool `number`: a subset of the CRDT's keys, and the operations to draw from. The result does not depend on
+ * the run's seed.
  */
 export function makePool(adapter: Fields, number: number): KeyPool {
   const random = new Random().seed(0x9e37, number);
@@ -97,8 +103,8 @@ const countNames = (field: Field): number =>
 export const countDeclaredKeys = ({ fields }: Fields): number => Math.max(0, ...fields.map(countNames));
 
 /**
- * Builds a key pool in which one random field has up to `width` keys or elements. They are redrawn for each schedule, so that all
- * declared keys are eventually tested.
+ * Builds a key pool in which one random field has up to `width` keys or elements. They are redrawn for each schedule,
+ * so that all declared keys are eventually tested.
  */
 export function makeWidePool(adapter: Fields, width: number, random: Random): KeyPool {
   const fills = width > FEW_KEYS;
@@ -123,8 +129,8 @@ export function makeWidePool(adapter: Fields, width: number, random: Random): Ke
 }
 
 /**
- * Whether the key pool (the subset of keys that a schedule uses) with this number avoids edge-case key names. One pool in four does,
- * by using only the first two keys and elements of each field, because the edge cases are declared last.
+ * Whether the key pool (the subset of keys that a schedule uses) with this number avoids edge-case key names. One pool
+ * in four does, by using only the first two keys and elements of each field, because the edge cases are declared last.
  */
 const isOrdinary = (number: number): boolean => number % 4 === 1;
 
@@ -140,7 +146,10 @@ const REMOVING_KINDS: ReadonlySet<OperationKind> = new Set(["delete", "remove", 
 /** The weight of operations that add data relative to those that remove it, in key pools meant to grow one field. */
 const ADDING_FACTOR = 6;
 
-/** Restricts a pool's operations to one field, to find bugs that need many items. Odd-numbered pools also make removals rare. */
+/**
+ * Restricts a pool's operations to one field, to find bugs that need many items. Odd-numbered pools also make removals
+ * rare.
+ */
 function restrictToOneField({ fields, templates }: KeyPool, number: number): readonly OperationTemplate[] {
   const field = fields[(number >>> 1) % Math.max(1, fields.length)];
   const own = templates.filter(({ cell }) => cell !== undefined && field?.groups.includes(cell.group));
@@ -158,7 +167,9 @@ type CellName = readonly [field: string, key: string, element: string];
 export const cellNames = ({ cells }: KeyPool): CellName[] =>
   cells.map(({ group, element }) => [group.field.name, group.key, element]);
 
-/** Rebuilds a key pool from the names in a counterexample. A field that is not mentioned gets its first key and element. */
+/**
+ * Rebuilds a key pool from the names in a counterexample. A field that is not mentioned gets its first key and element.
+ */
 export function poolOfCells(adapter: Fields, names: readonly CellName[]): KeyPool {
   return buildPool(adapter, (field) => {
     const own = names.filter(([name]) => name === field.name);
@@ -223,7 +234,8 @@ function chooseKeys(field: Field, number: number, random: Random): readonly stri
 function chooseElements(field: Field, number: number, random: Random): readonly string[] {
   if (field.type !== "set") return [""];
   const elements = elementsOf(field);
-  // Use all elements for a grow-only set. Its only possible bug is a lost add, which adding the same element again would hide.
+  // Use all elements for a grow-only set. Its only possible bug is a lost add, which adding the same element again
+  // would hide.
   if (field.removable === false) return elements;
   return number === 0 ? elements.slice(0, 1) : choose(elements, 1 + random.below(2), number, random);
 }

@@ -1,26 +1,29 @@
-// Defines the compact integer encoding of a schedule (one test case of operations, messages and faults), and generates schedules from
-// a seed and an index. Most events are random. Some schedules also get a scripted pattern that chance rarely produces, such as a very
-// late duplicate.
+// Defines the compact integer encoding of a schedule (one test case of operations, messages and faults), and generates
+// schedules from a seed and an index. Most events are random. Some schedules also get a scripted pattern that chance
+// rarely produces, such as a very late duplicate.
 
 import { Random } from "../../core/random-stream.ts";
 import { FEW_KEYS } from "./key-pool.ts";
 
 /**
- * A schedule is an Int32Array: HEADER integers, then STRIDE integers per event, [kind, a, b, c]. Each argument is taken modulo the
- * number of choices available when the event runs, so removing events always leaves a valid schedule.
+ * A schedule is an Int32Array: HEADER integers, then STRIDE integers per event, [kind, a, b, c]. Each argument is taken
+ * modulo the number of choices available when the event runs, so removing events always leaves a valid schedule.
  */
 export const HEADER = 5;
 export const STRIDE = 4;
 
 /** The index of each header field in a schedule's integer array. */
 export const HEAD = {
-  /** The number of the key subset that the schedule uses (see key-pool.ts). A negative value -n means a random subset with up to n keys. */
+  /**
+   * The number of the key subset that the schedule uses (see key-pool.ts). A negative value -n means a random subset
+   * with up to n keys.
+   */
   pool: 0,
   /** Random bits that select the message encoding and delivery order of the final exchange. */
   finish: 1,
   /**
-   * Samples the schedules that run the slow checks, such as the merge laws: those in which this header field is divisible by
-   * `DEEP_EVERY`. `defineReplicas` applications use the field differently (see `readOpeningNumber`).
+   * Samples the schedules that run the slow checks, such as the merge laws: those in which this header field is
+   * divisible by `DEEP_EVERY`. `defineReplicas` applications use the field differently (see `readOpeningNumber`).
    */
   deep: 2,
   /** The seed of the random numbers that replicas get from `context.random`. */
@@ -57,13 +60,16 @@ export const KIND = Object.fromEntries(EVENT_KINDS.map((kind, number) => [kind, 
 export const eventCount = (schedule: Int32Array): number => (schedule.length - HEADER) / STRIDE;
 
 /**
- * Returns which of an application's systematic schedules this is, or undefined for a random one. The number is stored bitwise negated
- * in the `deep` header field, which applications do not otherwise use.
+ * Returns which of an application's systematic schedules this is, or undefined for a random one. The number is stored
+ * bitwise negated in the `deep` header field, which applications do not otherwise use.
  */
 export const readOpeningNumber = (schedule: Int32Array): number | undefined =>
   schedule[HEAD.deep]! < 0 ? ~schedule[HEAD.deep]! : undefined;
 
-/** The index of an application's schedule with a large backlog, which no search reaches by counting, and its opening number. */
+/**
+ * The index of an application's schedule with a large backlog, which no search reaches by counting, and its opening
+ * number.
+ */
 export const BACKLOG_INDEX = 4_000_000_000;
 export const BACKLOG_OPENING = 2 ** 20;
 
@@ -86,7 +92,10 @@ const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
   copy: 8,
 };
 
-/** The wall clock jumps to draw from. Most are small, some are near the default drift limit of one minute, and some are far beyond it. */
+/**
+ * The wall clock jumps to draw from. Most are small, some are near the default drift limit of one minute, and some are
+ * far beyond it.
+ */
 export const CLOCK_STEPS_MS: readonly number[] = [
   1, -1, 0, 1, 2, 5, 10, -2, -10, 1, 1_000, -1_000, 1, 30_000, -30_000, 2, 59_999, 60_000, 60_001, -60_001, 1, 120_000,
   -120_000, 3_600_000, -3_600_000, 86_400_000, -86_400_000, 3,
@@ -97,11 +106,14 @@ const DAY_MS = 86_400_000;
 export const START_IN_1970_MS = 100_000_000;
 /** A clock jump of about 56 years, to simulate a device whose year is wrong. */
 export const DECADES_MS = 20_500 * DAY_MS;
-/** The initial time of every simulated wall clock: 17 February 2026. Timestamps then have a realistic size of 41 bits, or 13 digits. */
+/**
+ * The initial time of every simulated wall clock: 17 February 2026. Timestamps then have a realistic size of 41 bits,
+ * or 13 digits.
+ */
 export const START_MS = START_IN_1970_MS + DECADES_MS;
 /**
- * Clock jumps that simulate a wrong date. They are not used for CRDTs with a hybrid logical clock, which declare their own drift
- * limit.
+ * Clock jumps that simulate a wrong date. They are not used for CRDTs with a hybrid logical clock, which declare their
+ * own drift limit.
  */
 export const WRONG_DATE_STEPS_MS: readonly number[] = [
   ...[40, -40, 400, -400].map((days) => days * DAY_MS),
@@ -122,7 +134,10 @@ export interface GeneratorOptions {
   regions: readonly number[];
   /** True if region 0 is a server, and the other regions are its clients. */
   hasServer?: boolean;
-  /** The number of systematic schedules with which an application's search starts (see replicas/opening.ts). Absent for an adapter. */
+  /**
+   * The number of systematic schedules with which an application's search starts (see replicas/opening.ts). Absent for
+   * an adapter.
+   */
   openingSchedules?: number | undefined;
   /** True if the server persists writes asynchronously, so that a restart can lose them. */
   writesLate?: boolean;
@@ -130,20 +145,22 @@ export interface GeneratorOptions {
    * Settings for extra-long schedules, which mostly write to one field to find bugs that need hundreds of items.
    * - `everyAtFirst`: one in this many schedules is long early in a search, so that short searches include some.
    * - `every`: one in this many is long later in the search.
-   * - `lateDuplicateEvents`: the length of half of the long schedules. These redeliver their first message near the end.
+   * - `lateDuplicateEvents`: the length of half of the long schedules. These redeliver their first message near the
+   *   end.
    */
   long?: { everyAtFirst: number; every: number; events: number; lateDuplicateEvents: number } | undefined;
 }
 
 /**
- * The number of alternative event distributions, in which some event kinds are rarer, more frequent or disabled. Half of all schedules
- * use one (swarm testing).
+ * The number of alternative event distributions, in which some event kinds are rarer, more frequent or disabled. Half
+ * of all schedules use one (swarm testing).
  */
 const SWARM_TABLE_COUNT = 32;
 const WEIGHT_FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
 /**
- * A search starts with systematic schedules, but every Nth schedule is random even then, so that a very short search has both kinds.
+ * A search starts with systematic schedules, but every Nth schedule is random even then, so that a very short search
+ * has both kinds.
  */
 const RANDOM_IN_OPENING_EVERY = 4;
 /** On average, one in N schedules uses all of the CRDT's declared keys and arguments, instead of a small subset. */
@@ -174,7 +191,10 @@ export class Generator {
     );
   }
 
-  /** Generates the schedule with this index. The next call overwrites the returned array, so callers that keep it must copy it. */
+  /**
+   * Generates the schedule with this index. The next call overwrites the returned array, so callers that keep it must
+   * copy it.
+   */
   generate(index: number): Int32Array {
     const schedule = this.generateNarrow(index);
     const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
@@ -188,8 +208,8 @@ export class Generator {
   }
 
   /**
-   * Occasionally makes a schedule "wide", so that it draws from all keys, arguments and list positions. A few wide schedules fill one
-   * field with hundreds of rows.
+   * Occasionally makes a schedule "wide", so that it draws from all keys, arguments and list positions. A few wide
+   * schedules fill one field with hundreds of rows.
    */
   private widenSome(schedule: Int32Array, index: number): Int32Array {
     const { random, buffer } = this;
@@ -254,7 +274,10 @@ export class Generator {
     return end === buffer.length ? buffer : buffer.subarray(0, end);
   }
 
-  /** Makes some operations repeat the previous one on another region, because many bugs need two identical concurrent operations. */
+  /**
+   * Makes some operations repeat the previous one on another region, because many bugs need two identical concurrent
+   * operations.
+   */
   private repeatOperations(end: number): void {
     const { buffer, random } = this;
     let canRepeat = false;
@@ -266,7 +289,10 @@ export class Generator {
     }
   }
 
-  /** Ends the schedule with a server restart right after it acknowledges a write. Placed earlier, a later write could mask the loss. */
+  /**
+   * Ends the schedule with a server restart right after it acknowledges a write. Placed earlier, a later write could
+   * mask the loss.
+   */
   private restartAfterAnswer(end: number): void {
     const client = this.random.below(this.buffer[HEAD.regions]! - 1);
     this.endWith(end, [
@@ -279,7 +305,10 @@ export class Generator {
     ]);
   }
 
-  /** Replaces the schedule's last events with `events`, if it is long enough. Omitted arguments keep their random values. */
+  /**
+   * Replaces the schedule's last events with `events`, if it is long enough. Omitted arguments keep their random
+   * values.
+   */
   private endWith(end: number, events: readonly (readonly number[])[]): void {
     const start = end - events.length * STRIDE;
     if (start < HEADER) return;
@@ -290,9 +319,9 @@ export class Generator {
   }
 
   /**
-   * Makes one region read-only, and restores it from an early backup. A region that writes can rarely be restored, because its peers
-   * already have its newer operations. A peer is restored at the end of the schedule. A server is restored midway, so that its clients
-   * keep using it afterwards.
+   * Makes one region read-only, and restores it from an early backup. A region that writes can rarely be restored,
+   * because its peers already have its newer operations. A peer is restored at the end of the schedule. A server is
+   * restored midway, so that its clients keep using it afterwards.
    */
   private makeOneRegionReadOnly(choice: number, end: number): void {
     const { buffer } = this;
@@ -314,8 +343,8 @@ export class Generator {
   }
 
   /**
-   * Redelivers the schedule's first message after hundreds of operations, to catch CRDTs that keep only recent tombstones or message
-   * ids. The message's receiver performs those operations, unless it is a server.
+   * Redelivers the schedule's first message after hundreds of operations, to catch CRDTs that keep only recent
+   * tombstones or message ids. The message's receiver performs those operations, unless it is a server.
    */
   private repeatFirstMessage(end: number): void {
     const { buffer } = this;
@@ -329,14 +358,15 @@ export class Generator {
   }
 
   /**
-   * Ends the schedule by restoring `reader` from a backup while a peer's delta is in flight to it, so that it lacks the delta's base.
-   * Random events rarely do this so late, and a later write usually hides the missing data.
+   * Ends the schedule by restoring `reader` from a backup while a peer's delta is in flight to it, so that it lacks the
+   * delta's base. Random events rarely do this so late, and a later write usually hides the missing data.
    */
   private rollBackBeforeDelivery(reader: number, end: number): void {
     const { buffer } = this;
     const regions = buffer[HEAD.regions]!;
     const writer = (reader + 1) % regions;
-    // A send event numbers its receivers from the region after the sender, so 0 is the next region and `regions - 2` the previous one.
+    // A send event numbers its receivers from the region after the sender, so 0 is the next region and `regions - 2`
+    // the previous one.
     const toReader = [KIND.send, writer, regions - 2];
     const toWriter = [KIND.send, reader, 0];
     const events = [
@@ -373,7 +403,9 @@ const ROLLBACK_EVERY = 8;
 /** The number of events between redeliveries of a long schedule's first message. */
 const LATE_DUPLICATE_EVERY = 16;
 
-/** Builds an event distribution with randomly scaled weights. It depends only on `number`, and not on the run's seed. */
+/**
+ * Builds an event distribution with randomly scaled weights. It depends only on `number`, and not on the run's seed.
+ */
 function buildSwarmTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {
   const random = new Random().seed(0x5a4d, number);
   return weightTable(kinds, (kind) => {
@@ -383,8 +415,8 @@ function buildSwarmTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Ar
 }
 
 /**
- * Builds a 256-entry lookup table in which each event kind appears in proportion to its weight, so that one random byte selects a
- * kind.
+ * Builds a 256-entry lookup table in which each event kind appears in proportion to its weight, so that one random byte
+ * selects a kind.
  */
 function weightTable(kinds: ReadonlySet<EventKind>, factorOf: (kind: EventKind) => number): Uint8Array {
   const possible = EVENT_KINDS.filter((kind) => kinds.has(kind));

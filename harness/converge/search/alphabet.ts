@@ -5,7 +5,10 @@ import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 
-/** The network's state after a schedule's last event. The exhaustive search uses it to list the events that can come next. */
+/**
+ * The network's state after a schedule's last event. The exhaustive search uses it to list the events that can come
+ * next.
+ */
 export interface NetworkSnapshot {
   readonly inFlight: readonly number[];
   readonly past: readonly number[];
@@ -21,7 +24,10 @@ export interface NetworkSnapshot {
 /** A possible next event of a schedule, with the regions and the message that it touches. */
 export interface CandidateEvent {
   readonly event: readonly [number, number, number, number];
-  /** Encodes the event's kind and variant, but not its regions or message, so that events can be compared after renaming regions. */
+  /**
+   * Encodes the event's kind and variant, but not its regions or message, so that events can be compared after renaming
+   * regions.
+   */
   readonly action: number;
   /** The index of the region in which the event happens. */
   readonly region: number;
@@ -29,23 +35,29 @@ export interface CandidateEvent {
   readonly mentions: number;
   /** The number of the message that the event delivers, forwards or drops, or -1. */
   readonly message: number;
-  /** True if the event affects other regions immediately, as a partition does, so that it cannot be reordered with their events. */
+  /**
+   * True if the event affects other regions immediately, as a partition does, so that it cannot be reordered with their
+   * events.
+   */
   readonly isGlobal: boolean;
 }
 
 /**
  * Which events the exhaustive search combines.
- * - `standard`: one key and element per field, increments by 1, clock jumps in both directions within and beyond the drift limit, the
- * first message encoding with and without serialization, restarts, garbage collection, deliveries, duplicates and forwarding.
- * - `full`: also a second key and element, decrements, deletions, every encoding, message loss, total data loss and partitions.
+ * - `standard`: one key and element per field, increments by 1, clock jumps in both directions within and beyond the
+ *   drift limit, the
+ * first message encoding with and without serialization, restarts, garbage collection, deliveries, duplicates and
+ * forwarding.
+ * - `full`: also a second key and element, decrements, deletions, every encoding, message loss, total data loss and
+ *   partitions.
  */
 export type AlphabetSize = "standard" | "full";
 
 const CLOCK_STEPS: readonly number[] = [1_000, -1_000, 120_000, -120_000].map((step) => CLOCK_STEPS_MS.indexOf(step));
 
 /**
- * Selects the subset of keys (key pool) that an exhaustive search uses: the smallest in `standard` mode, and the largest one without
- * edge-case keys in `full` mode.
+ * Selects the subset of keys (key pool) that an exhaustive search uses: the smallest in `standard` mode, and the
+ * largest one without edge-case keys in `full` mode.
  */
 export function poolOf(poolNumber: (number: number) => KeyPool, size: AlphabetSize): number {
   if (size === "standard") return 0;
@@ -102,15 +114,18 @@ export function listUnconditionalEvents(
 }
 
 /**
- * Encodes the argument byte of a send event that addresses `peer` and round-trips the message through the adapter's codec. The byte
- * modulo `peers` selects the receiver, and its top three bits request the round trip.
+ * Encodes the argument byte of a send event that addresses `peer` and round-trips the message through the adapter's
+ * codec. The byte modulo `peers` selects the receiver, and its top three bits request the round trip.
  */
 function throughCodec(peer: number, peers: number): number {
   const first = THROUGH_CODEC << 5;
   return first + ((peer - (first % peers) + peers) % peers);
 }
 
-/** Yields each distinct operation once, with its simplest argument. Increments may also use -1, and transfers target every peer. */
+/**
+ * Yields each distinct operation once, with its simplest argument. Increments may also use -1, and transfers target
+ * every peer.
+ */
 function* operations(pool: KeyPool, region: number, regions: number, full: boolean) {
   const seen = new Set<string>();
   for (const [template, { kind, cell, own }] of pool.templates.entries()) {

@@ -1,5 +1,5 @@
-// Finds the nearest run that passes: a counterexample without one fault or delivery. For an application, it then finds the first view
-// in which the two runs differ.
+// Finds the nearest run that passes: a counterexample without one fault or delivery. For an application, it then finds
+// the first view in which the two runs differ.
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { type ComparedStep, findFirstDifference } from "../../search/contrast.ts";
 import { listGeneratedStrings, listWrittenValues } from "../replicas/copy.ts";

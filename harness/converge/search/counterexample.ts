@@ -1,5 +1,5 @@
-// Turns a failing schedule into a counterexample: reruns it to record its steps, shrinks the recording, checks that it fails
-// reproducibly, and describes each remaining step for the report. Also replays stored counterexamples.
+// Turns a failing schedule into a counterexample: reruns it to record its steps, shrinks the recording, checks that it
+// fails reproducibly, and describes each remaining step for the report. Also replays stored counterexamples.
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
@@ -33,11 +33,16 @@ import { describeEvent, describeStep, formatReplicaValue, withAcknowledgements }
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
-  /** The steps in replayable form, for the counterexample file. Absent if a step has a value that cannot be serialized. */
+  /**
+   * The steps in replayable form, for the counterexample file. Absent if a step has a value that cannot be serialized.
+   */
   recording?: Recording | undefined;
 };
 
-/** How often a shrunk counterexample is rerun to confirm it, because a CRDT with unseeded randomness may fail only sometimes. */
+/**
+ * How often a shrunk counterexample is rerun to confirm it, because a CRDT with unseeded randomness may fail only
+ * sometimes.
+ */
 const CONFIRMATION_RUNS = 5;
 
 /**
@@ -57,8 +62,8 @@ export function* shrinkAndDescribe(
   const { application } = runner.world.adapter;
   if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
-  // If the failure was detected at a specific step, shrinking accepts only schedules that also fail at a step. A shorter schedule
-  // might fail in the final exchange instead, but would explain less.
+  // If the failure was detected at a specific step, shrinking accepts only schedules that also fail at a step. A
+  // shorter schedule might fail in the final exchange instead, but would explain less.
   const atEvent = application ? runner.world.event < events : found.eventsBefore < events || found.failedAt < events;
   const isLaw = LAW_ORACLES.some(({ name }) => name === oracle);
   const hooks = { skipsFinish: atEvent, skipsExchange: isLaw };
@@ -78,8 +83,8 @@ export function* shrinkAndDescribe(
       fields: runner.world.adapter.fields,
       hasServer: runner.world.hasServer,
       actions: application?.actions,
-      // Simulated devices are slow, so let the shrinker try only as many orders of the final sync as there are regions. The orders
-      // differ only in which device syncs first.
+      // Simulated devices are slow, so let the shrinker try only as many orders of the final sync as there are regions.
+      // The orders differ only in which device syncs first.
       finishOrders: application?.definition.environment && recording.regions,
       stillFails: (candidate) => runTask(stillFails(candidate)),
       isOver,
@@ -113,8 +118,8 @@ export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: bo
 }
 
 /**
- * Replays a recorded schedule, and describes its steps for the report. The result's `oracle` is the name of the failed check, or "" if
- * all checks pass.
+ * Replays a recorded schedule, and describes its steps for the report. The result's `oracle` is the name of the failed
+ * check, or "" if all checks pass.
  */
 export function* describeRecording(runner: Runner, recording: Recording): Task<Counterexample> {
   const { steps, finish, random, deep } = recording;
@@ -200,7 +205,10 @@ function recordingOf({ world, allOracles }: Runner, { ending }: ScheduleOutline)
   };
 }
 
-/** Reruns a failing schedule to find which adapter method threw. Returns a prefix for the error message, such as `apply() `, or "". */
+/**
+ * Reruns a failing schedule to find which adapter method threw. Returns a prefix for the error message, such as
+ * `apply() `, or "".
+ */
 function* throwerOf(runner: Runner, run: Run): Task<string> {
   const { adapter, thrower } = trackThrowingMethod(runner.world.adapter);
   yield* wait(run(runner.withAdapter(adapter), {}));
@@ -209,8 +217,8 @@ function* throwerOf(runner: Runner, run: Run): Task<string> {
 }
 
 /**
- * Describes a schedule up to the event that hung or crashed its thread. It is not shrunk, because each attempt could hang too. If the
- * rerun does not reach that event, the result's `oracle` is not "CRASH".
+ * Describes a schedule up to the event that hung or crashed its thread. It is not shrunk, because each attempt could
+ * hang too. If the rerun does not reach that event, the result's `oracle` is not "CRASH".
  * @param event that event's index, or the number of events for the final exchange
  * @param reason what happened, such as `did not return within 5000 ms`
  */
@@ -301,7 +309,8 @@ export function* describeHungSchedule(
 }
 
 /**
- * Replays a recorded schedule on an adapter. The result's `oracle` is the name of the failed check, or "" if all checks pass.
+ * Replays a recorded schedule on an adapter. The result's `oracle` is the name of the failed check, or "" if all checks
+ * pass.
  * @throws StaleStep if the adapter lacks something that a step uses
  */
 export const replayRecording = (
@@ -342,7 +351,10 @@ function runnerOf(
   });
 }
 
-/** @throws StaleStep if a recorded step injects a fault that the CRDT has since declared unsupported, such as message loss */
+/**
+ * @throws StaleStep if a recorded step injects a fault that the CRDT has since declared unsupported, such as message
+ * loss
+ */
 function refuseUndeclared({ survivesOldBackups, network }: PreparedAdapter, { steps }: Recording): void {
   for (const [at, { event }] of steps.entries()) {
     if (event === "restore" && survivesOldBackups === false)
@@ -356,8 +368,8 @@ function refuseUndeclared({ survivesOldBackups, network }: PreparedAdapter, { st
 const MAY_BE_REFUSED: ReadonlySet<string> = new Set(["decrement", "transfer", "claim", "move", "undo", "own"]);
 
 /**
- * Prevents a replay from passing only because the CRDT now rejects every operation of some kind. Rejecting individual operations is
- * fine, since they may be no-ops.
+ * Prevents a replay from passing only because the CRDT now rejects every operation of some kind. Rejecting individual
+ * operations is fine, since they may be no-ops.
  * @throws StaleStep
  */
 function throwIfOperationsAreRefused({ steps }: Recording, replayed: Counterexample): void {
@@ -376,7 +388,9 @@ function throwIfOperationsAreRefused({ steps }: Recording, replayed: Counterexam
 
 interface Trace {
   steps: ConvergeStep[];
-  /** The steps to store in the replay file, without no-ops. Undefined if a step has a value that cannot be serialized. */
+  /**
+   * The steps to store in the replay file, without no-ops. Undefined if a step has a value that cannot be serialized.
+   */
   recorded: RecordedStep[] | undefined;
   failure: Failure | undefined;
   /** The index of the step that failed, or the number of steps if the failure came after the last one. */
@@ -431,7 +445,10 @@ function* traceApplication(runner: Runner, run: Run): Task<Trace> {
   };
 }
 
-/** Appends the current event to the recording. Returns undefined if it or an earlier step has a value that cannot be serialized. */
+/**
+ * Appends the current event to the recording. Returns undefined if it or an earlier step has a value that cannot be
+ * serialized.
+ */
 function withStep(recorded: RecordedStep[] | undefined, world: World, kind: EventKind): RecordedStep[] | undefined {
   try {
     recorded?.push(recordStep(world, kind));
@@ -448,8 +465,8 @@ const REPLICA_FACTORIES: ReadonlySet<string> = new Set(["create", "load", "fork"
 const NESTED_OBJECTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
 /**
- * Wraps an adapter to track its exceptions. The returned `thrower()` names the first method that threw, such as `apply` or
- * `codec.decode`.
+ * Wraps an adapter to track its exceptions. The returned `thrower()` names the first method that threw, such as `apply`
+ * or `codec.decode`.
  */
 function trackThrowingMethod(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
   let thrower: string | undefined;

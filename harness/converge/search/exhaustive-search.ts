@@ -1,7 +1,7 @@
-// Runs every schedule up to a given length (`--exhaustive`), as a depth-first search in which each node appends one event. Two
-// reductions skip equivalent schedules: partial-order reduction runs only one order of independent events, and symmetry reduction runs
-// only one of the schedules that differ by a renaming of regions. The tree is split into partitions, which threads search
-// independently.
+// Runs every schedule up to a given length (`--exhaustive`), as a depth-first search in which each node appends one
+// event. Two reductions skip equivalent schedules: partial-order reduction runs only one order of independent events,
+// and symmetry reduction runs only one of the schedules that differ by a renaming of regions. The tree is split into
+// partitions, which threads search independently.
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
@@ -47,13 +47,15 @@ export interface ExhaustivePart extends ExhaustiveOptions {
 
 export interface ExhaustiveReport {
   /**
-   * The number of events with which a schedule can begin. Later positions have more choices, because each sent message can be
-   * delivered, duplicated or forwarded.
+   * The number of events with which a schedule can begin. Later positions have more choices, because each sent message
+   * can be delivered, duplicated or forwarded.
    */
   rootEvents: number;
   /** The number of schedules that ran, excluding those skipped as equivalent to another. */
   schedules: number;
-  /** How many branches were skipped because they only reorder events (`prunedOrders`) or rename regions (`prunedNames`). */
+  /**
+   * How many branches were skipped because they only reorder events (`prunedOrders`) or rename regions (`prunedNames`).
+   */
   prunedOrders: number;
   prunedNames: number;
   coverage: CoverageNumbers;
@@ -62,7 +64,10 @@ export interface ExhaustiveReport {
   failures: readonly FoundFailure[];
 }
 
-/** The depth at which the search tree's subtrees are divided among the partitions. Every partition runs the shallower nodes. */
+/**
+ * The depth at which the search tree's subtrees are divided among the partitions. Every partition runs the shallower
+ * nodes.
+ */
 const PARTITION_DEPTH = 2;
 
 /** A node of the search tree: a schedule that ran, and its branches that have not run yet. */
@@ -113,8 +118,8 @@ export class ExhaustiveSearch {
     this.views = Array.from({ length: depth + 1 }, (_, events) => this.buffer.subarray(0, HEADER + events * STRIDE));
     this.hooks = {
       before: (event) => {
-        // Snapshot the network to list the possible next events. A schedule at the maximum depth is never extended, so it needs no
-        // snapshot.
+        // Snapshot the network to list the possible next events. A schedule at the maximum depth is never extended, so
+        // it needs no snapshot.
         if (event === this.events && event < depth) this.snapshot = snapshotOf(world);
       },
     };
@@ -124,8 +129,8 @@ export class ExhaustiveSearch {
   private way: Node[] | undefined;
 
   /**
-   * Lists the events that are always possible. Runs each once first, to detect whether operations access state shared between
-   * replicas.
+   * Lists the events that are always possible. Runs each once first, to detect whether operations access state shared
+   * between replicas.
    */
   private *prepare(): Task<void> {
     if (this.own.length > 0) return;
@@ -183,8 +188,8 @@ export class ExhaustiveSearch {
   }
 
   /**
-   * Yields the events that can extend the schedule, skipping equivalent ones. Each comes with the number of distinct regions used so
-   * far.
+   * Yields the events that can extend the schedule, skipping equivalent ones. Each comes with the number of distinct
+   * regions used so far.
    */
   private *next(
     snapshot: NetworkSnapshot,
@@ -205,7 +210,10 @@ export class ExhaustiveSearch {
     }
   }
 
-  /** Runs one schedule. `isWhole` is false if it failed, or if its last event had nothing to do. Such a schedule is not extended. */
+  /**
+   * Runs one schedule. `isWhole` is false if it failed, or if its last event had nothing to do. Such a schedule is not
+   * extended.
+   */
   private *run(past: readonly PathEvent[]): Task<{ snapshot: NetworkSnapshot | undefined; isWhole: boolean }> {
     const { runner, buffer } = this;
     const { coverage } = runner.world;
@@ -246,8 +254,9 @@ export class ExhaustiveSearch {
   }
 
   /**
-   * Follows one random path from the root. Returns the size that the tree would have if all paths branched like it. The mean over many paths
-   * estimates the number of schedules. Source: Knuth, "Estimating the efficiency of backtrack programs", 1975.
+   * Follows one random path from the root. Returns the size that the tree would have if all paths branched like it. The
+   * mean over many paths estimates the number of schedules. Source: Knuth, "Estimating the efficiency of backtrack
+   * programs", 1975.
    */
   *probe(random: Random): Task<number> {
     yield* this.prepare();
@@ -343,9 +352,9 @@ interface PathEvent {
 }
 
 /**
- * Partial-order reduction: whether the schedule stays in normal form when `next` is appended. Events in different regions are
- * independent, unless one sends the message that the other uses. Of all orders of independent events, the normal form is the one that
- * runs the lowest region first. Source: Anisimov and Knuth, "Inhomogeneous sorting", 1979.
+ * Partial-order reduction: whether the schedule stays in normal form when `next` is appended. Events in different
+ * regions are independent, unless one sends the message that the other uses. Of all orders of independent events, the
+ * normal form is the one that runs the lowest region first. Source: Anisimov and Knuth, "Inhomogeneous sorting", 1979.
  */
 export function isNormal(past: readonly PathEvent[], next: CandidateEvent): boolean {
   if (next.isGlobal) return true;
@@ -361,8 +370,8 @@ export function isNormal(past: readonly PathEvent[], next: CandidateEvent): bool
 }
 
 /**
- * Symmetry reduction: regions must first appear in index order. Given that `named` regions have appeared, returns their count after
- * this event, or -1 if the schedule is just a renaming of another.
+ * Symmetry reduction: regions must first appear in index order. Given that `named` regions have appeared, returns their
+ * count after this event, or -1 if the schedule is just a renaming of another.
  */
 export function nameRegions(named: number, { region, mentions }: CandidateEvent): number {
   if (region > named) return -1;
@@ -371,14 +380,17 @@ export function nameRegions(named: number, { region, mentions }: CandidateEvent)
   return mentions > after ? -1 : Math.max(after, mentions + 1);
 }
 
-/** Symmetry reduction tries all permutations of at most this many regions. With more, some equivalent schedules run repeatedly. */
+/**
+ * Symmetry reduction tries all permutations of at most this many regions. With more, some equivalent schedules run
+ * repeatedly.
+ */
 const MAX_PERMUTED_REGIONS = 4;
 /** The longest schedule that symmetry reduction handles, because it stores sets of events in 32-bit masks. */
 const MAX_EVENTS = 31;
 
 /**
- * Whether a schedule is the lexicographically least of those that differ only in region names and in the order of independent events.
- * Every prefix of a least schedule is least too, so the search can prune all others.
+ * Whether a schedule is the lexicographically least of those that differ only in region names and in the order of
+ * independent events. Every prefix of a least schedule is least too, so the search can prune all others.
  * @param past the whole schedule, in normal form
  * @param named the number of distinct regions in it
  */
@@ -390,8 +402,8 @@ export function isLeast(past: readonly PathEvent[], named: number): boolean {
 }
 
 /**
- * A schedule event that is identified by its region and its dependencies instead of its position, so that schedules can be compared
- * regardless of the order of independent events.
+ * A schedule event that is identified by its region and its dependencies instead of its position, so that schedules can
+ * be compared regardless of the order of independent events.
  */
 interface CanonicalEvent {
   readonly candidate: CandidateEvent;
@@ -418,8 +430,8 @@ function makerOf(past: readonly PathEvent[], message: number): number {
 }
 
 /**
- * Whether renaming the regions by the permutation `names`, and reordering independent events, gives a lexicographically smaller
- * schedule.
+ * Whether renaming the regions by the permutation `names`, and reordering independent events, gives a lexicographically
+ * smaller schedule.
  */
 function isRenamingSmaller(letters: readonly CanonicalEvent[], names: readonly number[]): boolean {
   let done = 0;
@@ -433,8 +445,8 @@ function isRenamingSmaller(letters: readonly CanonicalEvent[], names: readonly n
 }
 
 /**
- * Picks the next event of a topological sort: among the events whose dependencies are in the bit mask `done`, the one with the lowest
- * renamed region.
+ * Picks the next event of a topological sort: among the events whose dependencies are in the bit mask `done`, the one
+ * with the lowest renamed region.
  */
 function earliest(letters: readonly CanonicalEvent[], names: readonly number[], done: number): number {
   let found = -1;
@@ -456,8 +468,8 @@ function isReady(letters: readonly CanonicalEvent[], at: number, done: number): 
 }
 
 /**
- * Compares two events for sorting: the one at index `renamed` with its regions permuted by `names`, and the one at index `plain`
- * unchanged.
+ * Compares two events for sorting: the one at index `renamed` with its regions permuted by `names`, and the one at
+ * index `plain` unchanged.
  */
 function compare(letters: readonly CanonicalEvent[], names: readonly number[], renamed: number, plain: number): number {
   const [a, b] = [letters[renamed]!, letters[plain]!];
@@ -472,8 +484,8 @@ function compare(letters: readonly CanonicalEvent[], names: readonly number[], r
 }
 
 /**
- * Returns the two regions that an event involves, optionally permuted by `names`. A link's ends are sorted, because links are
- * undirected.
+ * Returns the two regions that an event involves, optionally permuted by `names`. A link's ends are sorted, because
+ * links are undirected.
  */
 function regionsOf(candidate: CandidateEvent, names?: readonly number[]): readonly [number, number] {
   const { region, mentions } = candidate;

@@ -80,8 +80,8 @@ export class FinalSteps implements FinalExchangeHooks {
   }
 
   /**
-   * Returns the recorded steps that are relevant to the failure. `failedAt` is the failing step's index, or the number of steps if no
-   * single step failed.
+   * Returns the recorded steps that are relevant to the failure. `failedAt` is the failing step's index, or the number
+   * of steps if no single step failed.
    */
   stepsFor(failure: Failure | undefined): { steps: ConvergeStep[]; failedAt: number } {
     const merges = this.mergesFor(failure);
@@ -103,8 +103,8 @@ export class FinalSteps implements FinalExchangeHooks {
   }
 
   /**
-   * Selects the merges to report: those that changed a value or failed, and the first from each peer into a replica involved in the
-   * failure.
+   * Selects the merges to report: those that changed a value or failed, and the first from each peer into a replica
+   * involved in the failure.
    */
   private mergesFor(failure: Failure | undefined): LoggedStep[] {
     const links = new Set<string>();

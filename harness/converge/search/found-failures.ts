@@ -8,15 +8,22 @@ export const FAILURES_PER_CAUSE = 5;
 export interface FoundFailure {
   oracle: string;
   about?: string | undefined;
-  /** The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure. */
+  /**
+   * The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure.
+   */
   lacks?: readonly string[] | undefined;
   /** The failing schedule's index within the search. */
   index: number;
   /** The number of events up to the failure, before shrinking. */
   eventsBefore: number;
-  /** The encoded schedule. Stored only by the exhaustive search, because a random schedule can be regenerated from its seed and index. */
+  /**
+   * The encoded schedule. Stored only by the exhaustive search, because a random schedule can be regenerated from its
+   * seed and index.
+   */
   schedule?: readonly number[];
-  /** True if the last event hung or crashed its thread, with the reason in `about`. Such a schedule cannot be shrunk. */
+  /**
+   * True if the last event hung or crashed its thread, with the reason in `about`. Such a schedule cannot be shrunk.
+   */
   isBroken?: boolean;
 }
 
@@ -52,7 +59,9 @@ export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
   };
 }
 
-/** Most broken merges also mishandle a stale state. That is reported only by itself, so that one mistake is one defect. */
+/**
+ * Most broken merges also mishandle a stale state. That is reported only by itself, so that one mistake is one defect.
+ */
 export function withoutLesserFailures(found: FailureCounts): FailureCounts {
   const { [STALE_STATE]: _, ...counts } = found.counts;
   const best = found.best.filter(({ oracle }) => oracle !== STALE_STATE);
@@ -63,9 +72,9 @@ export function withoutLesserFailures(found: FailureCounts): FailureCounts {
 const byLength = (a: FoundFailure, b: FoundFailure): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
- * Keeps the shortest few failures of each cause, with `rank` 0 for the shortest. For each of an application's actions and faults, it
- * also keeps the shortest failure that occurred without that action or fault, which may be a different bug. The function can be
- * applied again to merged partial results.
+ * Keeps the shortest few failures of each cause, with `rank` 0 for the shortest. For each of an application's actions
+ * and faults, it also keeps the shortest failure that occurred without that action or fault, which may be a different
+ * bug. The function can be applied again to merged partial results.
  */
 export function bestOfEachCause<Failure extends FoundFailure>(
   failures: readonly Failure[],
@@ -84,7 +93,8 @@ export function bestOfEachCause<Failure extends FoundFailure>(
 }
 
 /**
- * Sorts counterexamples for the report, shortest first. Duplicates, which have the same check and steps as an earlier one, come last.
+ * Sorts counterexamples for the report, shortest first. Duplicates, which have the same check and steps as an earlier
+ * one, come last.
  */
 export function bestFirst<Failure extends Pick<ConvergeFailure, "oracle" | "eventsAfter" | "index" | "steps">>(
   failures: readonly Failure[],

@@ -1,5 +1,6 @@
-// Minimizes a failing schedule. Each pass proposes simpler variants, such as fewer steps, smaller arguments or fewer regions, and
-// keeps those that still fail in the same way. The passes repeat until none makes progress, or the budget is used up.
+// Minimizes a failing schedule. Each pass proposes simpler variants, such as fewer steps, smaller arguments or fewer
+// regions, and keeps those that still fail in the same way. The passes repeat until none makes progress, or the budget
+// is used up.
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
@@ -11,8 +12,8 @@ import type { RecordedStep, Recording } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 
 /**
- * The shrinker's budget, in steps executed across all attempts: 15 s at 30 µs per step. Counting steps instead of time keeps the
- * result deterministic. Most counterexamples are minimal after 5,000 steps.
+ * The shrinker's budget, in steps executed across all attempts: 15 s at 30 µs per step. Counting steps instead of time
+ * keeps the result deterministic. Most counterexamples are minimal after 5,000 steps.
  */
 const MAX_STEPS = 500_000;
 /** The fixed cost of one shrinking attempt, in steps, for creating the replicas and running the final exchange. */
@@ -44,9 +45,9 @@ interface ShrinkResult {
 }
 
 /**
- * Shrinks a failing schedule until no step or pair of steps can be removed or simplified without losing the failure. The result is
- * deterministic, unless shrinking stops early. Steps refer to messages by number, so removing one step does not change the meaning of
- * the others. The algorithm is delta debugging (Zeller and Hildebrandt, 2002).
+ * Shrinks a failing schedule until no step or pair of steps can be removed or simplified without losing the failure.
+ * The result is deterministic, unless shrinking stops early. Steps refer to messages by number, so removing one step
+ * does not change the meaning of the others. The algorithm is delta debugging (Zeller and Hildebrandt, 2002).
  */
 export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<ShrinkResult> =>
   runTask(runPasses(recording, options));
@@ -186,7 +187,10 @@ function* useEarlierMessages(recording: Recording, attempts: Attempts): Task<Rec
   return yield* attempts.first(recording, candidates());
 }
 
-/** Tries to renumber all values in the order of their writes, to set all amounts to 1, and to move all operations to one region. */
+/**
+ * Tries to renumber all values in the order of their writes, to set all amounts to 1, and to move all operations to one
+ * region.
+ */
 function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Recording> {
   // Maps each field and old value to its new value, because later steps refer to list items and tree nodes by value.
   const renamed = new Map<string, string>();
@@ -215,8 +219,8 @@ function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Reco
 }
 
 /**
- * Tries to make a counterexample more readable, by renaming the unique strings that its actions wrote. The new names are v1, v2 and so
- * on.
+ * Tries to make a counterexample more readable, by renaming the unique strings that its actions wrote. The new names
+ * are v1, v2 and so on.
  */
 function* renumberFresh(recording: Recording, attempts: Attempts): Task<Recording> {
   const fresh = recording.steps.flatMap((step) =>
@@ -253,8 +257,8 @@ function freshValue(fields: readonly Field[], name: string, number: number) {
 }
 
 /**
- * Tries one shrinking candidate, in which `steps` replace the recording's steps. Returns the candidate if it differs from `recording`
- * and still fails, and otherwise `recording`.
+ * Tries one shrinking candidate, in which `steps` replace the recording's steps. Returns the candidate if it differs
+ * from `recording` and still fails, and otherwise `recording`.
  */
 function* tryReplacingSteps(recording: Recording, steps: RecordedStep[], attempts: Attempts): Task<Recording> {
   if (JSON.stringify(steps) === JSON.stringify(recording.steps)) return recording;
@@ -380,10 +384,16 @@ function* renameAll(
   return current;
 }
 
-/** Whether a step applies to all replicas (a wait or a full sync). Its `region` is only a placeholder, which renaming ignores. */
+/**
+ * Whether a step applies to all replicas (a wait or a full sync). Its `region` is only a placeholder, which renaming
+ * ignores.
+ */
 const isForAll = ({ event }: RecordedStep): boolean => event === "wait" || event === "rest";
 
-/** How many final exchange orders the shrinker tries. Renaming or removing regions changes that order, which can hide the failure. */
+/**
+ * How many final exchange orders the shrinker tries. Renaming or removing regions changes that order, which can hide
+ * the failure.
+ */
 const FINAL_EXCHANGE_ORDERS = 16;
 
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */

@@ -4,8 +4,8 @@ import type { EventKind } from "../schedule/schedule.ts";
 import { show, writeKey } from "../values.ts";
 import type { World } from "../world/world.ts";
 
-// Formats a counterexample's steps as sentences. Each step must be formatted right after it runs, because the next event overwrites
-// `world.action`.
+// Formats a counterexample's steps as sentences. Each step must be formatted right after it runs, because the next
+// event overwrites `world.action`.
 
 export const formatReplicaValue = (replica: { value(): unknown }): string => {
   try {
@@ -48,8 +48,8 @@ export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock
 }
 
 /**
- * Marks the server responses that acknowledged a client's write, before a restart or restore made the server lose data. Shrinking
- * removes unnecessary steps, so if such a response remains, the client relied on it.
+ * Marks the server responses that acknowledged a client's write, before a restart or restore made the server lose data.
+ * Shrinking removes unnecessary steps, so if such a response remains, the client relied on it.
  */
 export function withAcknowledgements(steps: readonly ConvergeStep[], hasServer: boolean): ConvergeStep[] {
   const sentAt = (number: number) => steps.findIndex(({ sent }) => sent?.some((each) => each.number === number));

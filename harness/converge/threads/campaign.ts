@@ -1,5 +1,6 @@
-// A campaign is the random search of one CRDT. The main thread hands out chunks (batches of schedule indexes) to worker threads, and
-// sums their coverage and failures. When the time or schedule limit is reached, the same threads shrink the shortest failures.
+// A campaign is the random search of one CRDT. The main thread hands out chunks (batches of schedule indexes) to worker
+// threads, and sums their coverage and failures. When the time or schedule limit is reached, the same threads shrink
+// the shortest failures.
 
 import { formatDurationMs } from "../../core/config/units.ts";
 import { schedulerTimesMs } from "../../core/process-state.ts";
@@ -65,14 +66,17 @@ export interface CampaignReport {
 }
 
 /**
- * The target duration of a worker's batch of schedules. Requesting the next batch takes 1 to 2 ms when all cores are busy, which is
- * negligible at this duration.
+ * The target duration of a worker's batch of schedules. Requesting the next batch takes 1 to 2 ms when all cores are
+ * busy, which is negligible at this duration.
  */
 const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
 const SLICE_MS = 1_000;
-/** On a busy or slow machine, the search is extended in increments of this length, up to a total of `MAX_EXTENDED_SEARCH_MS`. */
+/**
+ * On a busy or slow machine, the search is extended in increments of this length, up to a total of
+ * `MAX_EXTENDED_SEARCH_MS`.
+ */
 const EXTENSION_MS = 3_000;
 const MAX_EXTENDED_SEARCH_MS = 300_000;
 /** The backlog can take as long as a hundred schedules, so a shorter search omits it. */
@@ -80,8 +84,8 @@ const MIN_SCHEDULES_FOR_BACKLOG = 100;
 const MAX_BACKLOG_MS = 20_000;
 
 /**
- * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which thread runs
- * which schedule.
+ * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which
+ * thread runs which schedule.
  * @throws HarnessError if the adapter cannot be used
  */
 export class Campaign {
@@ -120,7 +124,8 @@ export class Campaign {
     const { signal } = this.options;
     this.startedMs = performance.now();
     this.slice.startedMs = this.startedMs;
-    // Start an application with a batch of one schedule, because each can take seconds, and progress is reported only between batches.
+    // Start an application with a batch of one schedule, because each can take seconds, and progress is reported only
+    // between batches.
     if (facts.actions) this.firstChunk = 1;
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
     const wasStarved = await this.workLongEnough(pool.threads);
@@ -168,8 +173,8 @@ export class Campaign {
   }
 
   /**
-   * Runs schedules until the limit, extending the default time on a busy or slow machine. Returns true if the search still got too
-   * little CPU time for a verdict.
+   * Runs schedules until the limit, extending the default time on a busy or slow machine. Returns true if the search
+   * still got too little CPU time for a verdict.
    */
   private async workLongEnough(threads: readonly PooledThread[]): Promise<boolean> {
     const { waitsForProcessor, timeMs = 0, shard } = this.plan;
@@ -179,8 +184,8 @@ export class Campaign {
       if (!waitsForProcessor || this.failed > 0 || this.options.signal?.aborted) return false;
       const now = schedulerTimesMs();
       const elapsedMs = performance.now() - this.startedMs;
-      // Detect a busy machine by time spent waiting for a CPU. Low CPU usage proves nothing, because replicas may run in an external
-      // process.
+      // Detect a busy machine by time spent waiting for a CPU. Low CPU usage proves nothing, because replicas may run
+      // in an external process.
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
       const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
       // Time spent waiting for a CPU does not count, so that a busy machine gives up at the same depth as an idle one.
@@ -193,7 +198,10 @@ export class Campaign {
     }
   }
 
-  /** Runs the schedule with a large backlog, once for all shards. Returns the reason if it was skipped or did not finish. */
+  /**
+   * Runs the schedule with a large backlog, once for all shards. Returns the reason if it was skipped or did not
+   * finish.
+   */
   private async testBacklog(thread: PooledThread): Promise<string | undefined> {
     const { index, shard, schedules = Number.POSITIVE_INFINITY } = this.plan;
     const { signal, hasKnownFindings } = this.options;
@@ -291,7 +299,9 @@ export class Campaign {
     });
   }
 
-  /** Records a hung or crashed schedule, and requeues the rest of its batch, whose results were lost with the thread. */
+  /**
+   * Records a hung or crashed schedule, and requeues the rest of its batch, whose results were lost with the thread.
+   */
   private noteBroken({ first, stride, count }: Chunk, broken: BrokenThread): void {
     const { index, message } = broken;
     this.brokenSchedules.push(crashOf(broken));

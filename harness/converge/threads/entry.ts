@@ -10,7 +10,8 @@ import { ReplicaWorker } from "./replica-worker.ts";
 const heartbeat: Int32Array = workerData;
 // Keep more stack frames, so that the user's own line still appears below a library's frames.
 Error.stackTraceLimit = 30;
-// Node's own Web Storage would be shared by all replicas and schedules. Without it, an application gets the advice to use a browser.
+// Node's own Web Storage would be shared by all replicas and schedules. Without it, an application gets the advice to
+// use a browser.
 for (const name of ["localStorage", "sessionStorage"]) Reflect.deleteProperty(globalThis, name);
 let clockReads = 0;
 const trueNow = Date.now;

@@ -20,18 +20,18 @@ type FailureWithCause = ReportedFailure & { cause: string };
 
 interface ReportOptions {
   /**
-   * The deadline for shrinking, on the `absoluteNowMs` clock. Without it, only the shrinking of an application's failures has a time
-   * limit.
+   * The deadline for shrinking, on the `absoluteNowMs` clock. Without it, only the shrinking of an application's
+   * failures has a time limit.
    */
   untilMs?: number | undefined;
   /**
-   * Aborts shrinking, after which the remaining failures are reported unshrunk. If it is already aborted at the start, the shortest
-   * failures of all causes share one second of shrinking.
+   * Aborts shrinking, after which the remaining failures are reported unshrunk. If it is already aborted at the start,
+   * the shortest failures of all causes share one second of shrinking.
    */
   signal?: AbortSignal | undefined;
   /**
-   * True if the user has marked some failures as known. No cause may then be dropped to save time, because it could be the only new
-   * one.
+   * True if the user has marked some failures as known. No cause may then be dropped to save time, because it could be
+   * the only new one.
    */
   hasKnownFindings?: boolean | undefined;
   /** Called every second, and with each counterexample once it is shrunk. */
@@ -40,19 +40,19 @@ interface ReportOptions {
 
 const AFTER_SIGNAL_MS = 1_000;
 /**
- * The extra time after the shrinking deadline in which the remaining failures are rerun to record their unshrunk steps for the report.
- * The first failure of each cause is reported even after this time.
+ * The extra time after the shrinking deadline in which the remaining failures are rerun to record their unshrunk steps
+ * for the report. The first failure of each cause is reported even after this time.
  */
 const DESCRIBING_MS = 500;
 /**
- * The shortest failure of each cause gets this many shrinking attempts, even after the deadline. That is enough to reduce a hundred
- * events to a few.
+ * The shortest failure of each cause gets this many shrinking attempts, even after the deadline. That is enough to
+ * reduce a hundred events to a few.
  */
 const MIN_SHRINK_ATTEMPTS = 400;
 
 /**
- * Shrinks and describes failures on a thread pool. It handles the shortest failure of each cause first, then the second shortest of
- * each, and so on. The result does not depend on which thread handles which failure.
+ * Shrinks and describes failures on a thread pool. It handles the shortest failure of each cause first, then the second
+ * shortest of each, and so on. The result does not depend on which thread handles which failure.
  */
 export async function reportFailures(
   pool: ThreadPool,
@@ -72,7 +72,8 @@ export async function reportFailures(
       const rank = hasKnownFindings && hasOtherCause(failure, reported) ? 0 : next.rank;
       const lateMs = endMs === undefined ? Number.NEGATIVE_INFINITY : absoluteNowMs() - endMs;
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
-      // Skip an application's additional failures of the same cause once time is up, because even describing one can take seconds.
+      // Skip an application's additional failures of the same cause once time is up, because even describing one can
+      // take seconds.
       if (rank > 0 && failure.lacks && (signal?.aborted || (await thread.call("hasSpentShrinkBudget")))) continue;
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
@@ -102,8 +103,8 @@ export async function reportFailures(
 }
 
 /**
- * Whether this failure is probably a different bug: every similar counterexample so far requires an action or fault that its schedule
- * lacks.
+ * Whether this failure is probably a different bug: every similar counterexample so far requires an action or fault
+ * that its schedule lacks.
  */
 function hasOtherCause(failure: FoundFailure, reported: readonly FailureWithCause[]): boolean {
   const { lacks } = failure;
@@ -122,8 +123,8 @@ async function shrinkOnThread(
   signal: AbortSignal | undefined,
 ): Promise<Counterexample> {
   if (failure.isBroken) return await describeUnshrunk(pool, thread, failure);
-  // Describe an application's failure before shrinking it. An abort may kill the thread during a slow attempt, which would leave
-  // nothing to report.
+  // Describe an application's failure before shrinking it. An abort may kill the thread during a slow attempt, which
+  // would leave nothing to report.
   const unshrunk = failure.lacks && minRuns > 0 ? await describeUnshrunk(pool, thread, failure) : undefined;
   if (unshrunk && signal?.aborted) return unshrunk;
   try {
@@ -136,7 +137,10 @@ async function shrinkOnThread(
   }
 }
 
-/** Describes a failure without shrinking it. If the thread hangs or crashes, retries on a new thread with a longer step timeout. */
+/**
+ * Describes a failure without shrinking it. If the thread hangs or crashes, retries on a new thread with a longer step
+ * timeout.
+ */
 async function describeUnshrunk(
   pool: ThreadPool,
   thread: PooledThread,
@@ -156,8 +160,8 @@ async function describeUnshrunk(
 }
 
 /**
- * Reports an out-of-memory crash without steps. A leak builds up over all of a thread's schedules, so the last one's steps would
- * mislead.
+ * Reports an out-of-memory crash without steps. A leak builds up over all of a thread's schedules, so the last one's
+ * steps would mislead.
  */
 const describeOutOfMemory = (event: number): Counterexample =>
   withoutSteps(
@@ -168,8 +172,8 @@ const describeOutOfMemory = (event: number): Counterexample =>
   );
 
 /**
- * Confirms a counterexample on a new thread with a longer step timeout. This rules out module state left by earlier schedules, and
- * slow steps mistaken for hangs.
+ * Confirms a counterexample on a new thread with a longer step timeout. This rules out module state left by earlier
+ * schedules, and slow steps mistaken for hangs.
  */
 async function confirmOnNewThread(
   pool: ThreadPool,
@@ -196,7 +200,9 @@ const PASSED_ON_NEW_THREAD =
 const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
-/** Builds the NOT-REPEATABLE result for a failed schedule that passed, or failed a different check, when it was rerun. */
+/**
+ * Builds the NOT-REPEATABLE result for a failed schedule that passed, or failed a different check, when it was rerun.
+ */
 const describeDifferentRerun = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   unrepeatableFailure(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
@@ -241,8 +247,8 @@ const MIN_SHRINK_MS = 2_000;
 const MAX_SHRINK_MS = 10_000;
 
 /**
- * Returns the time allowed for shrinking after a search with a time limit: a quarter of that limit, between 2 s and 10 s. After other
- * searches, a CRDT's failures are shrunk without a deadline, so that the output is deterministic.
+ * Returns the time allowed for shrinking after a search with a time limit: a quarter of that limit, between 2 s and 10
+ * s. After other searches, a CRDT's failures are shrunk without a deadline, so that the output is deterministic.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_SHRINK_MS, Math.max(MIN_SHRINK_MS, timeMs * SHRINK_TIME_SHARE));
@@ -285,8 +291,8 @@ export function describeFailures(
 }
 
 /**
- * Builds the failure entries for a nondeterministic CRDT. They get no replay files, because a replay could pass although the bug
- * remains.
+ * Builds the failure entries for a nondeterministic CRDT. They get no replay files, because a replay could pass
+ * although the bug remains.
  */
 function describeUnrepeatable(
   ref: CrdtRef,

@@ -10,8 +10,8 @@ const MAX_CHARACTERS = 6_000;
 const TRUNCATION_NOTICE = "Further output of the replicas is hidden. Use --index or harness replay to see all of it.\n";
 
 /**
- * Returns a function that forwards only the first lines of replica output. A search runs the same code thousands of times, so its logs
- * would bury the report.
+ * Returns a function that forwards only the first lines of replica output. A search runs the same code thousands of
+ * times, so its logs would bury the report.
  */
 export function limitOutput(): PassOutput {
   let lines = 0;

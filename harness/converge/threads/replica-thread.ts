@@ -1,6 +1,6 @@
-// The main thread's side of the worker threads that run replicas. Tested code may loop forever or crash, so a watchdog polls each
-// thread's progress in shared memory, and terminates a thread that stalls. The pending call then rejects with `BrokenThread`, which
-// names the schedule and event, and `ThreadPool` starts a replacement.
+// The main thread's side of the worker threads that run replicas. Tested code may loop forever or crash, so a watchdog
+// polls each thread's progress in shared memory, and terminates a thread that stalls. The pending call then rejects
+// with `BrokenThread`, which names the schedule and event, and `ThreadPool` starts a replacement.
 
 import { readFileSync } from "node:fs";
 import { setImmediate } from "node:timers/promises";
@@ -34,14 +34,18 @@ export interface ReplicaThread {
  */
 export type StartThread = (hasLongerDeadline?: boolean) => Promise<ReplicaThread>;
 
-/** The extended step timeout for confirming a hang. On a busy machine, a new thread's first step alone can take half a second. */
+/**
+ * The extended step timeout for confirming a hang. On a busy machine, a new thread's first step alone can take half a
+ * second.
+ */
 export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 * stepDeadlineMs, 2_000);
 
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 /**
- * How long a worker thread may ignore a stop request before it is terminated, in CPU time or in time without progress. A thread that
- * is merely starved of CPU survives, because a replacement would have to reload the application before it could describe the failures.
+ * How long a worker thread may ignore a stop request before it is terminated, in CPU time or in time without progress.
+ * A thread that is merely starved of CPU survives, because a replacement would have to reload the application before it
+ * could describe the failures.
  */
 const STOP_GRACE_MS = 1_500;
 
@@ -125,7 +129,10 @@ export async function startWorkerThread(
   };
 }
 
-/** Converts a hang or crash while loading the adapter into a usage error, because no schedule was running that could be blamed. */
+/**
+ * Converts a hang or crash while loading the adapter into a usage error, because no schedule was running that could be
+ * blamed.
+ */
 function refuseAdapter(error: unknown): never {
   if (!(error instanceof BrokenThread) || error.wasStopped) throw error;
   throw new UsageError(
@@ -156,7 +163,9 @@ export async function startInCallersThread(): Promise<ReplicaThread> {
 /** The padding on each side of a shared array, in 4-byte words. It covers a cache line of 64 or 128 bytes. */
 const PADDING_WORDS = 32;
 
-/** Allocates shared words on separate cache lines, to avoid false sharing: a thread writes some of them at every event. */
+/**
+ * Allocates shared words on separate cache lines, to avoid false sharing: a thread writes some of them at every event.
+ */
 function sharedWords(length: number): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4 * (PADDING_WORDS + length + PADDING_WORDS)), 4 * PADDING_WORDS, length);
 }
@@ -172,8 +181,8 @@ function startWatchdog(
   const stall = new StallTimer(periodMs);
   const poll = () => {
     const progress = `${heartbeat[HEARTBEAT.progress]}/${heartbeat[HEARTBEAT.event]}`;
-    // Measure wall time instead of CPU time while the thread waits for a promise or an external process, because such a hang uses no
-    // CPU.
+    // Measure wall time instead of CPU time while the thread waits for a promise or an external process, because such a
+    // hang uses no CPU.
     const isWaiting = heartbeat[HEARTBEAT.childPid]! > 0 || heartbeat[HEARTBEAT.waits] === 1;
     const processorMs = isWaiting ? performance.now() : threadTimeMs(heartbeat);
     if (stall.poll(progress, performance.now(), processorMs) >= deadlineMs)
@@ -198,9 +207,9 @@ function threadTimeMs(heartbeat: Int32Array): number {
 }
 
 /**
- * Measures how long a thread has made no progress, from periodic polls. It counts CPU time, or a tenth of wall time if that is more,
- * so that a busy machine does not look like a hang. One poll adds at most two periods, in case the machine slept or the process was
- * suspended.
+ * Measures how long a thread has made no progress, from periodic polls. It counts CPU time, or a tenth of wall time if
+ * that is more, so that a busy machine does not look like a hang. One poll adds at most two periods, in case the
+ * machine slept or the process was suspended.
  */
 export class StallTimer {
   private readonly periodMs: number;
@@ -231,8 +240,8 @@ export class StallTimer {
 }
 
 /**
- * Recognizes a thread that died of an unhandled usage error, such as a blocked network call that the application did not await. That
- * must not be reported as a crash.
+ * Recognizes a thread that died of an unhandled usage error, such as a blocked network call that the application did
+ * not await. That must not be reported as a crash.
  */
 function toRefusal({ code, message }: NodeJS.ErrnoException): UsageError | undefined {
   return code === "BAD_ADAPTER" ? new UsageError(message, { code }) : undefined;
@@ -243,7 +252,10 @@ function endReason(error: NodeJS.ErrnoException): string {
   return `ended its thread: ${error.message}`;
 }
 
-/** Kills the external replica process, if any. A thread that is blocked reading from that process cannot be terminated until then. */
+/**
+ * Kills the external replica process, if any. A thread that is blocked reading from that process cannot be terminated
+ * until then.
+ */
 function killChildProcess(heartbeat: Int32Array): void {
   // Clear the pid while reading it, because the OS may reuse it after the kill.
   const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);
@@ -329,8 +341,8 @@ export class ThreadPool {
   };
 
   /**
-   * Starts a replacement or extra thread. The adapter has loaded before, so a load error is now reported as a crash of the CRDT, and
-   * earlier findings are kept.
+   * Starts a replacement or extra thread. The adapter has loaded before, so a load error is now reported as a crash of
+   * the CRDT, and earlier findings are kept.
    */
   private async startAgain(hasLongerDeadline = false): Promise<ReplicaThread> {
     try {

@@ -1,6 +1,6 @@
-// The code that runs inside each worker thread. `ReplicaWorker` is the RPC interface through which the main thread loads an adapter,
-// runs schedules and shrinks failures. `ChunkRunner` generates and runs a batch of schedules, and `Journal` logs each step for
-// `--journal`.
+// The code that runs inside each worker thread. `ReplicaWorker` is the RPC interface through which the main thread
+// loads an adapter, runs schedules and shrinks failures. `ChunkRunner` generates and runs a batch of schedules, and
+// `Journal` logs each step for `--journal`.
 
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
@@ -80,7 +80,10 @@ export interface AdapterFacts {
   dependsOnClocks: boolean;
   /** The operation kinds whose rejection `assumptions` already mentions, so that it is not reported twice. */
   knownRefusals: readonly string[];
-  /** For a `defineReplicas` application: its action names, its replica ids, and the features that its definition leaves untestable. */
+  /**
+   * For a `defineReplicas` application: its action names, its replica ids, and the features that its definition leaves
+   * untestable.
+   */
   actions?: readonly string[];
   /**
    * The actions whose effect the search need not see: the profile has seen it, or the definition says that there is
@@ -94,8 +97,8 @@ export interface AdapterFacts {
 }
 
 /**
- * The methods that the main thread calls on a worker thread, which has one adapter loaded at a time. Each `untilMs` is a deadline on
- * the `absoluteNowMs` clock, or undefined for none.
+ * The methods that the main thread calls on a worker thread, which has one adapter loaded at a time. Each `untilMs` is
+ * a deadline on the `absoluteNowMs` clock, or undefined for none.
  */
 export class ReplicaWorker {
   private readonly heartbeat: Int32Array;
@@ -158,7 +161,10 @@ export class ReplicaWorker {
     return this.adapter!.application ? Promise.resolve(NOTHING_PROBED) : probeAdapter(this.adapter!, this.heartbeat);
   }
 
-  /** Excludes the values and operations that probing found unsupported from later schedules, and returns a summary of the adapter. */
+  /**
+   * Excludes the values and operations that probing found unsupported from later schedules, and returns a summary of
+   * the adapter.
+   */
   narrow(probed: ProbeResult): AdapterFacts {
     this.probed = probed;
     this.chunks = undefined;
@@ -284,16 +290,16 @@ export class ReplicaWorker {
   }
 
   /**
-   * Returns the shrinker's stop condition. Shrinking ends at `untilMs`, but the first `minRuns` attempts get extra time, so that a
-   * counterexample's size does not depend on how busy the machine is.
+   * Returns the shrinker's stop condition. Shrinking ends at `untilMs`, but the first `minRuns` attempts get extra
+   * time, so that a counterexample's size does not depend on how busy the machine is.
    */
   private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
     let extraEndsMs: number | undefined;
     return (runs) => {
       if (!this.isOver(untilMs) && !this.hasSpentShrinkBudget()) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
-      // With `--time`, all of an application's failures share one grace period for shrinking, which limits how far the run exceeds
-      // `--time`.
+      // With `--time`, all of an application's failures share one grace period for shrinking, which limits how far the
+      // run exceeds `--time`.
       if (this.graceMs !== undefined && this.isOver(untilMs)) {
         this.shrinkGraceEndsMs ??= nowWithoutCpuWaitMs() + this.graceMs;
         if (nowWithoutCpuWaitMs() >= this.shrinkGraceEndsMs) return true;
@@ -334,13 +340,13 @@ function untestedBy({ survivesOldBackups, network = {} }: PreparedAdapter): stri
 }
 
 /**
- * The time limit for shrinking an application's failures, which may run only a few schedules per second. It applies even with
- * `--schedules`, but not with `--index`.
+ * The time limit for shrinking an application's failures, which may run only a few schedules per second. It applies
+ * even with `--schedules`, but not with `--index`.
  */
 const APPLICATION_SHRINK_BUDGET_MS = 15_000;
 /**
- * How long the guaranteed minimum of shrinking attempts may run past the deadline. One attempt on a slow CRDT with thousands of steps
- * can take 0.1 s.
+ * How long the guaranteed minimum of shrinking attempts may run past the deadline. One attempt on a slow CRDT with
+ * thousands of steps can take 0.1 s.
  */
 const MIN_RUNS_WITHIN_MS = 10_000;
 
@@ -371,8 +377,8 @@ export interface ChunkReport {
 type OnSchedule = (index: number, schedule: Int32Array) => void;
 
 /**
- * If schedules take longer than this on average, the deadline is checked after each one. Faster ones check it less often, because
- * reading the clock is costly.
+ * If schedules take longer than this on average, the deadline is checked after each one. Faster ones check it less
+ * often, because reading the clock is costly.
  */
 const SLOW_SCHEDULE_MS = 0.5;
 
@@ -384,8 +390,8 @@ export class ChunkRunner {
   /** The runner for normal-length schedules with the requested or default number of regions. */
   readonly runner: Runner;
   /**
-   * Caches a runner for each other combination of region count and length (normal or extra-long), because runners preallocate their
-   * arrays.
+   * Caches a runner for each other combination of region count and length (normal or extra-long), because runners
+   * preallocate their arrays.
    */
   private readonly runners = new Map<string, Runner>();
   private readonly maxEvents: number;
@@ -483,8 +489,8 @@ export class ChunkRunner {
           break;
         }
       }
-      // Check the deadline only every eighth schedule unless they are slow, because reading the clock costs more than the fastest
-      // schedules.
+      // Check the deadline only every eighth schedule unless they are slow, because reading the clock costs more than
+      // the fastest schedules.
       if (untilMs !== undefined && (isSlow || ran % 8 === 7)) {
         const nowMs = performance.now();
         isSlow = nowMs - startedMs > (ran + 1) * SLOW_SCHEDULE_MS;
@@ -504,8 +510,8 @@ export class ChunkRunner {
   }
 
   /**
-   * Returns the time available for the next extra-long schedule. They get a third of a time-limited search, so that a CRDT with
-   * quadratic cost still has time for short ones.
+   * Returns the time available for the next extra-long schedule. They get a third of a time-limited search, so that a
+   * CRDT with quadratic cost still has time for short ones.
    */
   private longTimeLeftMs(elapsedMs: number): number {
     return Math.max(MIN_LONG_MS, (this.elapsedMs + elapsedMs) / 3 - this.longMs);
@@ -559,18 +565,24 @@ export class ChunkRunner {
 export const DEEP_EVERY = { immutable: 16, mutable: 24 } as const;
 
 const DEFAULT_REGIONS = 3;
-/** The region counts to draw from without `--regions`. Some bugs appear only with two regions, and others only with five. */
+/**
+ * The region counts to draw from without `--regions`. Some bugs appear only with two regions, and others only with
+ * five.
+ */
 const VARIED_REGIONS: readonly number[] = [3, 3, 3, 3, 2, 2, 4, 5];
 export const MAX_REGIONS = Math.max(...VARIED_REGIONS);
 
-/** The frequency of extra-long schedules (one in N, early and later in the search) and their length multiplier, by adapter style. */
+/**
+ * The frequency of extra-long schedules (one in N, early and later in the search) and their length multiplier, by
+ * adapter style.
+ */
 const LONG_SCHEDULES = {
   immutable: { everyAtFirst: 128, every: 4_096, times: 20 },
   mutable: { everyAtFirst: 256, every: 1_024, times: 4 },
 } as const;
 /**
- * The length multiplier for schedules that redeliver a very old message. Shorter ones miss a CRDT that keeps only its last 200
- * tombstones.
+ * The length multiplier for schedules that redeliver a very old message. Shorter ones miss a CRDT that keeps only its
+ * last 200 tombstones.
  */
 const LATE_DUPLICATE_LENGTH_FACTOR = 8;
 const MAX_SCHEDULE_EVENTS = 1_600;
@@ -578,8 +590,8 @@ const MAX_SCHEDULE_EVENTS = 1_600;
 const MIN_LONG_MS = 1_000;
 
 /**
- * Returns the range of schedule lengths for `--ops N`: from 2N/3 to 4N/3 events. Longer schedules find rarer bugs, and shorter ones
- * run faster.
+ * Returns the range of schedule lengths for `--ops N`: from 2N/3 to 4N/3 events. Longer schedules find rarer bugs, and
+ * shorter ones run faster.
  */
 function eventRange(ops: number): { minEvents: number; maxEvents: number } {
   return { minEvents: Math.max(1, Math.round((ops * 2) / 3)), maxEvents: Math.max(1, Math.round((ops * 4) / 3)) };
@@ -588,8 +600,8 @@ function eventRange(ops: number): { minEvents: number; maxEvents: number } {
 const JOURNAL_PATH_ADVICE = "another file with --journal";
 
 /**
- * Logs each schedule and step to a file before it runs (`--journal`). If the whole process crashes, as it can in native code, the last
- * lines show the cause.
+ * Logs each schedule and step to a file before it runs (`--journal`). If the whole process crashes, as it can in native
+ * code, the last lines show the cause.
  * @throws StorageError if the file cannot be written
  */
 export class Journal implements RunHooks {
@@ -624,8 +636,8 @@ export class Journal implements RunHooks {
 }
 
 /**
- * Lists the coverage situations that can occur with this adapter. For example, a concurrent add and remove needs a set, and a rejected
- * operation needs a bounded counter or unique keys.
+ * Lists the coverage situations that can occur with this adapter. For example, a concurrent add and remove needs a set,
+ * and a rejected operation needs a bounded counter or unique keys.
  */
 export function listPossibleSituations(world: World): SituationKey[] {
   const { adapter, regions } = world;

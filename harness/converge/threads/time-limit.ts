@@ -1,15 +1,20 @@
-// Limits how far the test of a `defineReplicas` application may overrun `--time`. Some overrun is unavoidable, because one schedule,
-// or one attempt to shrink it, can take seconds.
+// Limits how far the test of a `defineReplicas` application may overrun `--time`. Some overrun is unavoidable, because
+// one schedule, or one attempt to shrink it, can take seconds.
 import { formatDurationMs } from "../../core/config/units.ts";
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { PlanWithDefaults } from "../plan.ts";
 
 const GRACE_SHARE = 1 / 4;
 const MIN_GRACE_MS = 1_000;
-/** A warning with a breakdown of the time is printed if a run exceeds `--time` by both this factor and this duration. */
+/**
+ * A warning with a breakdown of the time is printed if a run exceeds `--time` by both this factor and this duration.
+ */
 const ANNOUNCED_OVERRUN = { factor: 1.5, ms: 2_000 };
 
-/** Returns how long running schedules may continue past `--time`. Shrinking gets the same grace period. Undefined without `--time`. */
+/**
+ * Returns how long running schedules may continue past `--time`. Shrinking gets the same grace period. Undefined
+ * without `--time`.
+ */
 export const graceMsOf = ({ timeMs, waitsForProcessor }: PlanWithDefaults): number | undefined =>
   timeMs === undefined || waitsForProcessor ? undefined : Math.max(MIN_GRACE_MS, GRACE_SHARE * timeMs);
 

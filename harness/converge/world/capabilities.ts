@@ -2,7 +2,10 @@ import type { AsyncReplica, Encoding } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { PreparedAdapter } from "./replica.ts";
 
-/** Undeclared CRDT behaviour that was detected before the search. Counterexamples store it, so that a replay applies the same checks. */
+/**
+ * Undeclared CRDT behaviour that was detected before the search. Counterexamples store it, so that a replay applies the
+ * same checks.
+ */
 export interface Traits {
   /** The server persists writes asynchronously, so a restart may lose unacknowledged ones. */
   writesLate?: true | undefined;
@@ -21,9 +24,15 @@ export class Capabilities {
   readonly stateEncodings: readonly number[];
   readonly sendsState: boolean;
   readonly immutable: boolean;
-  /** True if the adapter declares `underGaps: "buffered"`: an operation waits until its causal predecessors have arrived. */
+  /**
+   * True if the adapter declares `underGaps: "buffered"`: an operation waits until its causal predecessors have
+   * arrived.
+   */
   readonly buffered: boolean;
-  /** True if the adapter declares `underGaps: "partial"`: a replica's value is unspecified while causal predecessors are missing. */
+  /**
+   * True if the adapter declares `underGaps: "partial"`: a replica's value is unspecified while causal predecessors are
+   * missing.
+   */
   readonly partial: boolean;
   /** True if a replica may receive an operation before the operations that it causally depends on. */
   readonly hasGaps: boolean;
@@ -32,7 +41,10 @@ export class Capabilities {
   readonly survivesDuplicates: boolean;
   readonly causal: boolean;
   readonly fifo: boolean;
-  /** True if faults may make a replica forget received messages. False for FIFO or lossless networks, which would never redeliver them. */
+  /**
+   * True if faults may make a replica forget received messages. False for FIFO or lossless networks, which would never
+   * redeliver them.
+   */
   readonly forgivesGaps: boolean;
   /** True if schedules may restore a replica from an old backup, which the CRDT must then recover from. */
   readonly restores: boolean;
@@ -78,7 +90,8 @@ export class Capabilities {
     this.causal = network.order === "causal";
     this.fifo = network.order === "fifo";
     this.forgivesGaps = this.survivesLoss && !this.fifo;
-    // Test restores only if the CRDT sends full states or deltas, because operation broadcasts cannot recover what a restore lost.
+    // Test restores only if the CRDT sends full states or deltas, because operation broadcasts cannot recover what a
+    // restore lost.
     this.restores = adapter.survivesOldBackups !== false && this.sendsState && (hasServer || this.forgivesGaps);
 
     this.usesVersions = sample.version !== undefined;

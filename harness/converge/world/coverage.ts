@@ -38,7 +38,10 @@ export const SITUATION = Object.fromEntries(SITUATION_KEYS.map((key, index) => [
   Record<SituationKey, number>
 >;
 
-/** The names of the counters that record what a run exercised. A property passes only if its counters show that it was tested. */
+/**
+ * The names of the counters that record what a run exercised. A property passes only if its counters show that it was
+ * tested.
+ */
 export type EvidenceCounter =
   | "operations"
   | "changed values"
@@ -60,11 +63,17 @@ export type EvidenceCounter =
   | "broadcasts replayed to a late joiner"
   | "exceptions under clock skew";
 
-/** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */
+/**
+ * Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be
+ * added.
+ */
 export class Coverage {
   schedules = 0;
   deepSchedules = 0;
-  /** The number of executed events of each kind. `skipped` counts no-op events, such as a delivery with no message in flight. */
+  /**
+   * The number of executed events of each kind. `skipped` counts no-op events, such as a delivery with no message in
+   * flight.
+   */
   readonly events = new Float64Array(EVENT_KINDS.length);
   skipped = 0;
   readonly sometimes = new Float64Array(SITUATION_KEYS.length);
@@ -80,7 +89,10 @@ export class Coverage {
   readonly visibleActions = new Set<string>();
   /** The largest numbers of operations and of rows in any single schedule. */
   reached = { operations: 0, rows: 0 };
-  /** Examples of data loss that the application's design tolerates. They are reported as "not guaranteed", and do not fail the run. */
+  /**
+   * Examples of data loss that the application's design tolerates. They are reported as "not guaranteed", and do not
+   * fail the run.
+   */
   limits: ToleratedDataLoss[] = [];
   agreement: ConvergenceTimes | undefined;
 
@@ -88,7 +100,10 @@ export class Coverage {
     this.limits = keepShortestLossExamples([...this.limits, limit]);
   }
 
-  /** Records how many sync rounds and how much virtual time diverged replicas needed to converge after the network healed. */
+  /**
+   * Records how many sync rounds and how much virtual time diverged replicas needed to converge after the network
+   * healed.
+   */
   noteAgreement(rounds: number, ms: number): void {
     this.agreement = mergeConvergenceTimes([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
   }

@@ -1,7 +1,7 @@
-// Implements the events of a CRDT schedule: messages, partitions, clock jumps, restarts, restores and garbage collection. Local
-// operations are in operation.ts. Each event has two phases: `choose` decodes the schedule's random integers a, b and c into
-// `world.action`, and `perform` applies that action to the replicas and to the reference model. A replay fills in `world.action` from
-// a recorded step instead.
+// Implements the events of a CRDT schedule: messages, partitions, clock jumps, restarts, restores and garbage
+// collection. Local operations are in operation.ts. Each event has two phases: `choose` decodes the schedule's random
+// integers a, b and c into `world.action`, and `perform` applies that action to the replicas and to the reference
+// model. A replay fills in `world.action` from a recorded step instead.
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
@@ -28,8 +28,8 @@ import { assertSynchronous } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /**
- * One kind of schedule event. `choose` decodes the event's random integers a, b and c into concrete arguments in `world.action`, and
- * `perform` executes it. Both return false if the event is impossible in the current state.
+ * One kind of schedule event. `choose` decodes the event's random integers a, b and c into concrete arguments in
+ * `world.action`, and `perform` executes it. Both return false if the event is impossible in the current state.
  */
 interface EventType {
   choose(world: World, a: number, b: number, c: number): boolean;
@@ -37,8 +37,8 @@ interface EventType {
 }
 
 /**
- * Wraps a generator-based event handler as a plain function. Only rare events use generators, which would slow the frequent ones by a
- * tenth.
+ * Wraps a generator-based event handler as a plain function. Only rare events use generators, which would slow the
+ * frequent ones by a tenth.
  */
 const asTask = (event: (world: World) => Task<boolean>) => (world: World) => runTask(event(world));
 
@@ -82,14 +82,14 @@ function chooseRegion({ action, regions }: World, a: number): boolean {
 }
 
 /**
- * A marker in the top three bits of a send event's argument byte `b`. It requests that the message be encoded and decoded with the
- * adapter's codec, to test serialization.
+ * A marker in the top three bits of a send event's argument byte `b`. It requests that the message be encoded and
+ * decoded with the adapter's codec, to test serialization.
  */
 export const THROUGH_CODEC = 7;
 
 /**
- * Decodes a send event: `a` selects the sender, `b` the receiver and `c` the encoding. An operation-based encoding broadcasts to all
- * peers. In schedules with the slow checks, one message in eight is round-tripped through the codec.
+ * Decodes a send event: `a` selects the sender, `b` the receiver and `c` the encoding. An operation-based encoding
+ * broadcasts to all peers. In schedules with the slow checks, one message in eight is round-tripped through the codec.
  */
 function chooseMessage(world: World, a: number, b: number, c: number): boolean {
   const { regions, adapter, action } = world;
@@ -136,7 +136,10 @@ function* sendOperations(world: World, region: Region): Task<boolean> {
   return action.sent > 0;
 }
 
-/** Selects a deliverable in-flight message, starting the scan at the random position `a`. Returns false if there is none. */
+/**
+ * Selects a deliverable in-flight message, starting the scan at the random position `a`. Returns false if there is
+ * none.
+ */
 function chooseInFlight(world: World, a: number): boolean {
   const { mail, action } = world;
   const { inFlightCount } = mail;
@@ -194,8 +197,8 @@ function choosePast(world: World, a: number): boolean {
 }
 
 /**
- * Whether redelivering a message respects a FIFO network's order. Duplicates between peers may arrive at any time, but delayed
- * messages and client-server traffic must stay in order.
+ * Whether redelivering a message respects a FIFO network's order. Duplicates between peers may arrive at any time, but
+ * delayed messages and client-server traffic must stay in order.
  */
 function keepsOrder(world: World, message: number): boolean {
   const { mail, hasServer } = world;
@@ -322,8 +325,8 @@ function setLink(world: World, state: 0 | 1): boolean {
 }
 
 /**
- * The threshold for a clock event's random byte, from which on the clock jumps to a wrong date, weeks or years away. One clock event
- * in 32 reaches it.
+ * The threshold for a clock event's random byte, from which on the clock jumps to a wrong date, weeks or years away.
+ * One clock event in 32 reaches it.
  */
 const WRONG_DATE = 248;
 
@@ -348,8 +351,8 @@ function stepClock(world: World): boolean {
 }
 
 /**
- * Decodes a restart: `a` selects the region, and `b` which state it loses, if any, among the losses that the adapter declares in
- * `survives`.
+ * Decodes a restart: `a` selects the region, and `b` which state it loses, if any, among the losses that the adapter
+ * declares in `survives`.
  */
 function chooseRestart({ regions, action, adapter }: World, a: number, b: number): boolean {
   const losses = (adapter.survives ?? []).filter((loss) => loss !== "identity");
@@ -425,8 +428,8 @@ function chooseRestore(world: World, a: number): boolean {
 }
 
 /**
- * Whether a correct CRDT could survive restoring this region's backup. It could not if garbage was collected since, or if peers may
- * have the region's newer operations, whose ids it would reuse.
+ * Whether a correct CRDT could survive restoring this region's backup. It could not if garbage was collected since, or
+ * if peers may have the region's newer operations, whose ids it would reuse.
  */
 function canRestore(world: World, region: Region): boolean {
   const { backup, sent, ownCount } = region;
@@ -437,8 +440,8 @@ function canRestore(world: World, region: Region): boolean {
 }
 
 /**
- * Whether restoring the server's backup is recoverable: each operation that it would lose must still exist on the client that wrote
- * it.
+ * Whether restoring the server's backup is recoverable: each operation that it would lose must still exist on the
+ * client that wrote it.
  */
 function canServerForget(world: World, { known }: Knowledge): boolean {
   const { truth, regions } = world;
@@ -455,8 +458,8 @@ const hasReachedServer = ({ truth, capabilities: { writesLate, sendsInParts } }:
   writesLate || sendsInParts ? truth.mayHave(0, operation) : truth.knows(0, operation);
 
 /**
- * Restores a region from its backup, losing everything that it received since. Peers discard their record of its version, so they must
- * learn it again.
+ * Restores a region from its backup, losing everything that it received since. Peers discard their record of its
+ * version, so they must learn it again.
  */
 function* restore(world: World): Task<boolean> {
   const { truth, adapter, coverage, action, regions } = world;
@@ -479,8 +482,8 @@ function* restore(world: World): Task<boolean> {
 }
 
 /**
- * Selects a region to lose all its data. Prefers the receiver of an in-flight message, which may depend on the lost data. The region
- * keeps its replica id if `b` is odd and the CRDT declares that it survives this.
+ * Selects a region to lose all its data. Prefers the receiver of an in-flight message, which may depend on the lost
+ * data. The region keeps its replica id if `b` is odd and the CRDT declares that it survives this.
  */
 function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: number): boolean {
   const { inFlight, inFlightCount, to } = mail;
@@ -490,8 +493,8 @@ function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: 
 }
 
 /**
- * Whether a region's data may be wiped. A server's never is, and a client's only if it has sent nothing, or the server has all its
- * operations.
+ * Whether a region's data may be wiped. A server's never is, and a client's only if it has sent nothing, or the server
+ * has all its operations.
  */
 function canWipeRegion(world: World, { index, own, ownCount, sent }: Region): boolean {
   if (!world.hasServer) return true;
@@ -528,8 +531,8 @@ function chooseCopy({ regions, action, hasServer }: World, a: number, b: number)
 }
 
 /**
- * Replaces the target region's replica with the source's saved state under a new id, as when a file is copied to a second device. The
- * source keeps running.
+ * Replaces the target region's replica with the source's saved state under a new id, as when a file is copied to a
+ * second device. The source keeps running.
  */
 function* cloneReplica(world: World): Task<boolean> {
   const { regions, action, truth, adapter } = world;
@@ -560,7 +563,10 @@ function takeNewId(world: World, region: Region): void {
     if (mail.to[mail.inFlight[place]!] === region.index) mail.takeOut(place);
 }
 
-/** Clears the recorded peer versions between a region and all others, in both directions, so that their next deltas start from scratch. */
+/**
+ * Clears the recorded peer versions between a region and all others, in both directions, so that their next deltas
+ * start from scratch.
+ */
 function forgetLinks(world: World, region: number): void {
   const count = world.regions.length;
   for (let other = 0; other < count; other++) {

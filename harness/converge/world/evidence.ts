@@ -4,8 +4,8 @@ import type { Region } from "./region.ts";
 import type { World } from "./world.ts";
 
 /**
- * For an adapter that declares no fields, detects whether any operation had an effect, by comparing the value's hash with the initial
- * one.
+ * For an adapter that declares no fields, detects whether any operation had an effect, by comparing the value's hash
+ * with the initial one.
  */
 export function detectValueChange(world: World, { replica }: Region): void {
   if (world.hasChanged || world.adapter.fields.length > 0) return;
@@ -15,8 +15,8 @@ export function detectValueChange(world: World, { replica }: Region): void {
 }
 
 /**
- * Adds a passing schedule's operations to the coverage counters. Every write counts as a changed value, because the checks have
- * verified its effect.
+ * Adds a passing schedule's operations to the coverage counters. Every write counts as a changed value, because the
+ * checks have verified its effect.
  */
 export function countEvidence(world: World): void {
   const { coverage, truth, pool } = world;

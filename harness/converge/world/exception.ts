@@ -9,7 +9,10 @@ const listUserFrames = (error: unknown): { file: string; line: string }[] =>
     ({ file }) => !file.includes("/node_modules/fake-indexeddb/"),
   );
 
-/** The file and line of an exception in the user's code, or else in a library. The file is relative, and so the same on every machine. */
+/**
+ * The file and line of an exception in the user's code, or else in a library. The file is relative, and so the same on
+ * every machine.
+ */
 export function locateError(error: unknown): string | undefined {
   const frames = listUserFrames(error);
   const frame = frames.find(({ file }) => !file.includes("node_modules")) ?? frames[0];
@@ -34,7 +37,8 @@ export function failByException(
   }
   const threw = `threw ${error instanceof Error ? error.name : typeof error}: ${messageOf(error)}`;
   const [top] = listUserFrames(error);
-  // Group exceptions by the line that threw, because their messages contain keys and numbers that vary between schedules.
+  // Group exceptions by the line that threw, because their messages contain keys and numbers that vary between
+  // schedules.
   const about = top ? `${relative(process.cwd(), top.file)}:${top.line}` : threw.replaceAll(/\d+/g, "#").slice(0, 100);
   const place = locateError(error);
   world.failure = {

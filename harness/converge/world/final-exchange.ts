@@ -1,6 +1,7 @@
-// The final exchange: the fault-free sync that ends each CRDT schedule. All faults are healed, and the replicas exchange messages
-// until each should have every operation. They must then agree with each other and with the reference model. Some schedules also check
-// the merge laws, that a second round changes nothing, and that garbage collection removes tombstones.
+// The final exchange: the fault-free sync that ends each CRDT schedule. All faults are healed, and the replicas
+// exchange messages until each should have every operation. They must then agree with each other and with the reference
+// model. Some schedules also check the merge laws, that a second round changes nothing, and that garbage collection
+// removes tombstones.
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { END_ORACLES, LAW_ORACLES } from "../oracles/end-oracles.ts";
@@ -20,15 +21,15 @@ import { assertSynchronous } from "./replica.ts";
 import { MAX_LATE_ROUNDS, maxPaginatedRounds, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
- * Selects the schedules that sync a second time at the end, to check that a repeated sync changes nothing: those whose random
- * `finishBits` are below this value. That is one in 16 random schedules, and all exhaustive ones. Schedules with the slow checks
- * always sync twice. The check is sampled because it takes a fifth of the time, and rarely finds a bug.
+ * Selects the schedules that sync a second time at the end, to check that a repeated sync changes nothing: those whose
+ * random `finishBits` are below this value. That is one in 16 random schedules, and all exhaustive ones. Schedules with
+ * the slow checks always sync twice. The check is sampled because it takes a fifth of the time, and rarely finds a bug.
  */
 const SECOND_ROUND_BELOW = 2 ** 12;
 
 /**
- * Ends a schedule: heals partitions, synchronizes the clocks, has each replica merge the others' states in a different order, and
- * checks the result. Some schedules then sync again and collect garbage.
+ * Ends a schedule: heals partitions, synchronizes the clocks, has each replica merge the others' states in a different
+ * order, and checks the result. Some schedules then sync again and collect garbage.
  */
 export function* finish(world: World, stepTierOnly: boolean, skipsExchange: boolean): Task<void> {
   for (const region of world.regions) region.view ??= assertSynchronous(region.replica.value(), "value", world.adapter);
@@ -66,8 +67,8 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
 const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world, "after the exchange");
 
 /**
- * After a failed check, keeps syncing until nothing changes, and checks again. Correct CRDTs can need extra rounds, if a merge itself
- * writes or a server paginates.
+ * After a failed check, keeps syncing until nothing changes, and checks again. Correct CRDTs can need extra rounds, if
+ * a merge itself writes or a server paginates.
  */
 function* checkFinalState(world: World): Task<boolean> {
   if (!world.capabilities.sendsState) return false;
@@ -79,8 +80,8 @@ function* checkFinalState(world: World): Task<boolean> {
 }
 
 /**
- * Called if a second sync at the end of a schedule still changed a replica. Keeps syncing, and fails only if the changes never stop or
- * end in a wrong value. Returns false on a failure.
+ * Called if a second sync at the end of a schedule still changed a replica. Keeps syncing, and fails only if the
+ * changes never stop or end in a wrong value. Returns false on a failure.
  */
 function* judgeChangesWhenIdle(world: World): Task<boolean> {
   if (!(yield* checkFinalState(world))) return false;
@@ -94,8 +95,8 @@ function heal(world: World): void {
 }
 
 /**
- * Sets every wall clock to the greatest timestamp that any replica may hold, so that a correct CRDT does not reject the final messages
- * for clock drift.
+ * Sets every wall clock to the greatest timestamp that any replica may hold, so that a correct CRDT does not reject the
+ * final messages for clock drift.
  */
 function synchronizeClocks({ regions, adapter, latestMs }: World): void {
   let greatestMs = -1;
@@ -104,12 +105,14 @@ function synchronizeClocks({ regions, adapter, latestMs }: World): void {
 }
 
 /**
- * How far the clocks advance between final exchange rounds with a server that persists asynchronously, because it may flush only after
- * a delay.
+ * How far the clocks advance between final exchange rounds with a server that persists asynchronously, because it may
+ * flush only after a delay.
  */
 const LATE_ROUND_MS = 60_000;
 
-/** The minimum sync rounds for a server that persists asynchronously: one extra round to flush, and one to acknowledge. */
+/**
+ * The minimum sync rounds for a server that persists asynchronously: one extra round to flush, and one to acknowledge.
+ */
 const MIN_LATE_ROUNDS = SERVER_ROUNDS + 2;
 
 function needsLateRound({ regions, capabilities }: World, round: number): boolean {
@@ -129,8 +132,8 @@ function merge(world: World, region: Region, message: number): Awaitable<void> {
 }
 
 /**
- * Runs the extra sync rounds needed with a server or with causal buffering. A buffered operation may be applied only during the final
- * exchange, and needs another round to spread if its author has lost its data.
+ * Runs the extra sync rounds needed with a server or with causal buffering. A buffered operation may be applied only
+ * during the final exchange, and needs another round to spread if its author has lost its data.
  */
 function* exchangeUntilAllKnow(world: World): Task<void> {
   for (let round = 1; world.hasServer && round < SERVER_ROUNDS && world.failure === undefined; round++) {
@@ -150,8 +153,9 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
 }
 
 /**
- * Syncs until a round repeats an earlier one. With a server, messages are compared as well as values: a paginated sync makes progress
- * even if one page holds only overwritten writes. Peer messages are ignored, because their timestamps may differ forever.
+ * Syncs until a round repeats an earlier one. With a server, messages are compared as well as values: a paginated sync
+ * makes progress even if one page holds only overwritten writes. Peer messages are ignored, because their timestamps
+ * may differ forever.
  */
 function* exchangeUntilIdle(world: World): Task<void> {
   const { mail, truth, regions, hasServer } = world;
@@ -175,8 +179,8 @@ function judgeAll(world: World): boolean {
   const { immutable, hasGaps } = world.capabilities;
   const { deep } = world.checks;
   const first = regions[0]!;
-  // Fast path: a replica with the same operations and value as the first needs no check of its own. Sharing the value object also
-  // speeds up the convergence check.
+  // Fast path: a replica with the same operations and value as the first needs no check of its own. Sharing the value
+  // object also speeds up the convergence check.
   const isAlike = immutable && !hasGaps && !deep && truth.isKnownAlike();
   for (let index = 0; index < regions.length; index++) {
     const region = regions[index]!;
@@ -193,8 +197,8 @@ function judgeChanges(world: World): boolean {
 }
 
 /**
- * Checks that no keyed field contains a key that the schedule never used. Only the first replica is inspected, because all replicas
- * are already known to agree.
+ * Checks that no keyed field contains a key that the schedule never used. Only the first replica is inspected, because
+ * all replicas are already known to agree.
  */
 function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
@@ -229,7 +233,10 @@ function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
   return true;
 }
 
-/** A fast path for the end-of-schedule checks: true if the replicas clearly pass, so that the checks' input need not be built. */
+/**
+ * A fast path for the end-of-schedule checks: true if the replicas clearly pass, so that the checks' input need not be
+ * built.
+ */
 function passesQuickCheck(world: World, moment: EndFacts["moment"]): boolean {
   if (moment === "before the exchange")
     return !world.capabilities.usesVersions || !differsAtEqualVersions(world.regions);
@@ -278,8 +285,8 @@ function endReplica({ regions, adapter, finalExchange, capabilities }: World, in
     id,
     value: view,
     valueBefore: valuesBefore[index],
-    // If the server persists asynchronously, ignore state changes and the server's version. States keep changing while it flushes, and
-    // its version may cover only flushed data.
+    // If the server persists asynchronously, ignore state changes and the server's version. States keep changing while
+    // it flushes, and its version may cover only flushed data.
     state: writesLate ? statesBefore[index] : replica.state?.(),
     stateBefore: statesBefore[index],
     version: writesLate && index === 0 ? undefined : replica.version?.(),
@@ -290,8 +297,8 @@ function endReplica({ regions, adapter, finalExchange, capabilities }: World, in
 function* judgeLaws(world: World): Task<boolean> {
   const copies = new ReplicaCopies(world, world.checks.allOracles);
   for (const law of LAW_ORACLES) {
-    // With a server, check only save and reload. The other laws merge arbitrary pairs of replicas, but clients never merge with each
-    // other.
+    // With a server, check only save and reload. The other laws merge arbitrary pairs of replicas, but clients never
+    // merge with each other.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
     world.heartbeat[HEARTBEAT.progress]!++;
     const finding = yield* law.judge(copies);
@@ -324,8 +331,8 @@ function* collectAll(world: World): Task<void> {
 }
 
 /**
- * Runs one round of the final exchange. All regions export their messages first, and then each receives them in a different order.
- * Rejected messages are retried last.
+ * Runs one round of the final exchange. All regions export their messages first, and then each receives them in a
+ * different order. Rejected messages are retried last.
  */
 function* exchange(world: World, round: 1 | 2): Task<void> {
   const { mail, regions } = world;
@@ -354,8 +361,8 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
 }
 
 /**
- * Whether this round of the final exchange must track each peer's version. Deltas in the second round and garbage collection need
- * those versions.
+ * Whether this round of the final exchange must track each peer's version. Deltas in the second round and garbage
+ * collection need those versions.
  */
 function needsVersions({ capabilities, checks }: World, round: 1 | 2): boolean {
   const { encodings, stateEncodings, collects } = capabilities;
@@ -364,7 +371,10 @@ function needsVersions({ capabilities, checks }: World, round: 1 | 2): boolean {
   return (round === 1 && isDelta) || (collects && deep);
 }
 
-/** Exports the messages of the final exchange: one per pair of regions, or one per sender if all peers can share its full state. */
+/**
+ * Exports the messages of the final exchange: one per pair of regions, or one per sender if all peers can share its
+ * full state.
+ */
 function* makeFinalMessages(world: World, encoding: number): Task<void> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;
@@ -394,8 +404,8 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
 }
 
 /**
- * Whether a sender may legitimately export no delta, because the receiver's version includes operations that the sender has never
- * seen. In any other case, sending nothing is reported as divergence.
+ * Whether a sender may legitimately export no delta, because the receiver's version includes operations that the sender
+ * has never seen. In any other case, sending nothing is reported as divergence.
  */
 function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: number): boolean {
   const { known: peerKnown } = peerVersions;
@@ -403,7 +413,10 @@ function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: n
   return !truth.covers(from, peerKnown, pair * truth.words) && !truth.covers(to, truth.known, from * truth.words);
 }
 
-/** Sends a region's entire state, in a full-state encoding if there is one, and otherwise as a delta from an empty version. */
+/**
+ * Sends a region's entire state, in a full-state encoding if there is one, and otherwise as a delta from an empty
+ * version.
+ */
 function sendFullState(world: World, from: Region, to: number): Awaitable<number> {
   const { regions } = world;
   const { encodings, stateEncodings } = world.capabilities;
@@ -527,8 +540,8 @@ function* deliverWhatCanArrive(world: World): Task<void> {
 }
 
 /**
- * Rebroadcasts every operation as a separate message. Under causal delivery, two batches can deadlock if each contains a dependency of
- * the other.
+ * Rebroadcasts every operation as a separate message. Under causal delivery, two batches can deadlock if each contains
+ * a dependency of the other.
  */
 function* sendOneByOne(world: World): Task<void> {
   const { mail, regions } = world;

@@ -1,11 +1,14 @@
 import { convergeBounds } from "../options.ts";
 import { HEADER, STRIDE } from "../schedule/schedule.ts";
 
-/** The layout of the shared Int32Array through which the parent thread monitors a worker, even while the worker is blocked. */
+/**
+ * The layout of the shared Int32Array through which the parent thread monitors a worker, even while the worker is
+ * blocked.
+ */
 export const HEARTBEAT = {
   /**
-   * `progress` counts schedules and delivered messages, and `event` is the current event's index. If neither changes, the watchdog
-   * assumes a hang.
+   * `progress` counts schedules and delivered messages, and `event` is the current event's index. If neither changes,
+   * the watchdog assumes a hang.
    */
   progress: 0,
   event: 1,
@@ -17,8 +20,8 @@ export const HEARTBEAT = {
   /** Set to 1 by the parent thread to make the worker return early with its results so far. */
   stop: 5,
   /**
-   * The number of events in the current schedule. Only the exhaustive search writes it, because its schedules cannot be regenerated
-   * from a seed.
+   * The number of events in the current schedule. Only the exhaustive search writes it, because its schedules cannot be
+   * regenerated from a seed.
    */
   events: 6,
   /** The worker's OS thread id, for reading its CPU time. 0 if unknown. */
@@ -41,7 +44,9 @@ export class BrokenThread extends Error {
   /** The index of the schedule that was running, and the index of its current event. */
   readonly index: number;
   readonly event: number;
-  /** The encoded schedule that was running. Meaningful only in an exhaustive search, where no seed can regenerate it. */
+  /**
+   * The encoded schedule that was running. Meaningful only in an exhaustive search, where no seed can regenerate it.
+   */
   readonly schedule: readonly number[];
   /** True if the thread was terminated for ignoring a `stop` request. The schedule then does not count as failed. */
   readonly wasStopped: boolean;

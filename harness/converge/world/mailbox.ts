@@ -1,6 +1,6 @@
 /**
- * Stores all messages of a schedule, whether in flight, delivered or lost. To avoid allocations, each message property is an array
- * indexed by message number, and all schedules reuse the arrays.
+ * Stores all messages of a schedule, whether in flight, delivered or lost. To avoid allocations, each message property
+ * is an array indexed by message number, and all schedules reuse the arrays.
  */
 export class Mailbox {
   count = 0;
@@ -22,16 +22,20 @@ export class Mailbox {
   firstArrivalAfter: Int32Array;
   /** For each forwarded message, the number of its original. -1 for all other messages. */
   copyOf: Int32Array;
-  /** A hash of each payload when it was sent, to detect later mutation. Set only in schedules that run the slow checks. */
+  /**
+   * A hash of each payload when it was sent, to detect later mutation. Set only in schedules that run the slow checks.
+   */
   fingerprint: Float64Array;
   /**
-   * Bit sets of operations for each message. `carried`: those that it certainly contains. `needs`: those that it depends on.
-   * `knowledge`: all that its sender may have had, which a delta is allowed to include too.
+   * Bit sets of operations for each message. `carried`: those that it certainly contains. `needs`: those that it
+   * depends on. `knowledge`: all that its sender may have had, which a delta is allowed to include too.
    */
   carried: Int32Array;
   needs: Int32Array;
   knowledge: Int32Array;
-  /** The numbers of the undelivered messages (`inFlight`), and of the delivered or lost ones (`past`), each in order. */
+  /**
+   * The numbers of the undelivered messages (`inFlight`), and of the delivered or lost ones (`past`), each in order.
+   */
   inFlight: Int32Array;
   inFlightCount = 0;
   past: Int32Array;
@@ -63,7 +67,10 @@ export class Mailbox {
     this.pastCount = 0;
   }
 
-  /** Adds an in-flight message, and returns its number. The caller must fill in its `carried`, `needs` and `knowledge` bit sets. */
+  /**
+   * Adds an in-flight message, and returns its number. The caller must fill in its `carried`, `needs` and `knowledge`
+   * bit sets.
+   */
   post(from: number, fromSession: number, to: number, encoding: number, sequence: number, payload: unknown): number {
     if (this.count === this.from.length) this.grow();
     const message = this.count++;
@@ -83,8 +90,8 @@ export class Mailbox {
   }
 
   /**
-   * Doubles the size of all per-message arrays. They must be able to grow, because the final sync sends an unpredictable number of
-   * messages.
+   * Doubles the size of all per-message arrays. They must be able to grow, because the final sync sends an
+   * unpredictable number of messages.
    */
   private grow(): void {
     for (const [name, column] of Object.entries(this)) {

@@ -1,5 +1,6 @@
-// Sends and delivers a CRDT's messages. Payloads are opaque, so each send records which operations the message must contain and which
-// it may contain. Each delivery adds them to the receiver's reference model, against which the replica's value is checked.
+// Sends and delivers a CRDT's messages. Payloads are opaque, so each send records which operations the message must
+// contain and which it may contain. Each delivery adds them to the receiver's reference model, against which the
+// replica's value is checked.
 
 import type { Awaitable, Stamp } from "../../contracts/crdt-adapter.ts";
 import { CLOCK_DRIFT, checkClock, toDriftRefusal } from "../oracles/clock-oracles.ts";
@@ -14,8 +15,8 @@ import { assertSynchronous, type PreparedAdapter } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /**
- * Exports a region's message for a peer, puts it in flight, and records which operations it carries. Returns the message's number, or
- * -1 if there was nothing to send.
+ * Exports a region's message for a peer, puts it in flight, and records which operations it carries. Returns the
+ * message's number, or -1 if there was nothing to send.
  * @param encoding an index into the adapter's encodings
  * @param throughCodec whether to round-trip the message through the adapter's codec
  */
@@ -60,8 +61,8 @@ function postState(payload: unknown, world: World, from: Region, to: number, enc
 }
 
 /**
- * Returns the operations that a client's push must contain, as a bit set: its own, minus those that the server has confirmed.
- * Undefined means all operations that the sender has.
+ * Returns the operations that a client's push must contain, as a bit set: its own, minus those that the server has
+ * confirmed. Undefined means all operations that the sender has.
  */
 function sentByClient({ hasServer, truth, finalExchange }: World, region: Region): Int32Array | undefined {
   const { isServerComplete } = finalExchange;
@@ -77,8 +78,8 @@ function ownOperations({ words }: ReferenceModel, { own, ownCount }: Region): In
 }
 
 /**
- * Broadcasts a region's own operations from index `first` up to, but excluding, `end`. Puts one message in flight for each other
- * region, and returns the number of messages.
+ * Broadcasts a region's own operations from index `first` up to, but excluding, `end`. Puts one message in flight for
+ * each other region, and returns the number of messages.
  */
 export function* broadcast(
   world: World,
@@ -132,7 +133,10 @@ function put(world: World, from: Region, to: number, encoding: number, payload: 
   return message;
 }
 
-/** Encodes a message with the adapter's codec, and decodes it again. Returns undefined if there is no message or no codec. */
+/**
+ * Encodes a message with the adapter's codec, and decodes it again. Returns undefined if there is no message or no
+ * codec.
+ */
 export function* roundTripThroughCodec({ codec }: PreparedAdapter, exported: Awaitable<unknown>): Task<unknown> {
   const message = yield* wait(exported);
   if (message === undefined || codec === undefined) return undefined;
@@ -163,8 +167,8 @@ function isFirstInLine({ mail }: World, message: number): boolean {
 }
 
 /**
- * Delivers a message to a region's replica. If the replica rejects it, `world.action.refusal` holds the error code, and the reference
- * model stays unchanged.
+ * Delivers a message to a region's replica. If the replica rejects it, `world.action.refusal` holds the error code, and
+ * the reference model stays unchanged.
  */
 export function receiveMessage(world: World, region: Region, message: number): Awaitable<void> {
   world.heartbeat[HEARTBEAT.progress]!++;
@@ -247,8 +251,8 @@ function learn(world: World, region: Region, message: number): void {
   const { buffered, hasGaps } = world.capabilities;
   const offset = message * truth.words;
   if (world.hasServer && region.index > 0) {
-    // A client may correctly revert to an older server state in two cases: the server was restored from a backup, or the CRDT assumes
-    // FIFO delivery and so need not detect a stale duplicate.
+    // A client may correctly revert to an older server state in two cases: the server was restored from a backup, or
+    // the CRDT assumes FIFO delivery and so need not detect a stale duplicate.
     const mayForget = regions[0]!.session > 0 || world.capabilities.fifo;
     const sure = ownOperations(truth, region);
     if (!hasUncertainContent(world, region, message)) addMask(sure, mail.carried, offset);
@@ -269,8 +273,8 @@ function addMask(sum: Int32Array, masks: Int32Array, offset: number): void {
 }
 
 /**
- * Whether the receiver lacks operations that a delta is based on. It is then uncertain which operations it gains, because a delta
- * omits those without effect, such as a repeated removal or an overwritten write.
+ * Whether the receiver lacks operations that a delta is based on. It is then uncertain which operations it gains,
+ * because a delta omits those without effect, such as a repeated removal or an overwritten write.
  */
 const lacksBase = (
   { truth, mail, capabilities: { partial, encodings } }: World,
@@ -282,8 +286,8 @@ const lacksBase = (
   !truth.covers(region.index, mail.needs, message * truth.words);
 
 /**
- * Whether it is uncertain which operations a message gives its receiver: it may be one page of a paginated sync, or a delta whose base
- * is missing.
+ * Whether it is uncertain which operations a message gives its receiver: it may be one page of a paginated sync, or a
+ * delta whose base is missing.
  */
 const hasUncertainContent = (world: World, region: Region, message: number): boolean =>
   (world.capabilities.sendsInParts && world.checks.judgesEachMessage) || lacksBase(world, region, message);

@@ -1,6 +1,6 @@
-// Generates and applies local CRDT operations, such as sets, increments and inserts. Each accepted operation is recorded in the
-// reference model, and the replica's value is then checked. Most written values are unique, and most increments are powers
-// of three, so that a wrong result identifies the operation that was lost or duplicated.
+// Generates and applies local CRDT operations, such as sets, increments and inserts. Each accepted operation is
+// recorded in the reference model, and the replica's value is then checked. Most written values are unique, and most
+// increments are powers of three, so that a wrong result identifies the operation that was lost or duplicated.
 
 import { ABSENT, type Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, OPERATION_KINDS, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
@@ -20,8 +20,8 @@ import { applyUndo, judgeRestoredPosition, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
 
 /**
- * Decodes a local operation from three random integers: `a` selects the region, `b` the operation's kind and key, and `c` its
- * arguments.
+ * Decodes a local operation from three random integers: `a` selects the region, `b` the operation's kind and key, and
+ * `c` its arguments.
  */
 export function chooseOperation(world: World, a: number, b: number, c: number): boolean {
   const { action, regions, pool } = world;
@@ -48,13 +48,16 @@ function chooseSameOperation(world: World, wanted: Region, choice: number): bool
 }
 
 /**
- * Whether an operation may be repeated with identical arguments. Inserts, claims and undoable writes may not, because the checks
- * identify them by their unique values. Large increments could overflow the sum.
+ * Whether an operation may be repeated with identical arguments. Inserts, claims and undoable writes may not, because
+ * the checks identify them by their unique values. Large increments could overflow the sum.
  */
 const canRepeat = ({ pool }: World, { kind, amount }: Operation): boolean =>
   kind === "increment" ? Math.abs(amount) < 3 ** MAX_POWER : kind === "own" || (kind === "set" && !pool.hasUndo);
 
-/** Whether a replayed operation is still valid. Shrinking may have removed the step that created its list item or tree node. */
+/**
+ * Whether a replayed operation is still valid. Shrinking may have removed the step that created its list item or tree
+ * node.
+ */
 export function isPossible({ action, regions }: World): boolean {
   const { kind, index, value, parent } = action.operation!;
   const cell = action.template!.cell;
@@ -133,7 +136,10 @@ function handleApplyResult(
   return true;
 }
 
-/** Performs an undo, and records it in the reference model as the equivalent ordinary operation, such as an erase for an undone insert. */
+/**
+ * Performs an undo, and records it in the reference model as the equivalent ordinary operation, such as an erase for an
+ * undone insert.
+ */
 function* performUndo(world: World, region: Region, operation: Operation): Task<true> {
   const { truth } = world;
   const undo = yield* applyUndo(world, region, operation);
@@ -149,7 +155,10 @@ function* performUndo(world: World, region: Region, operation: Operation): Task<
   return true;
 }
 
-/** Copies an operation before passing it to a replica, which might mutate it. Listing the properties is faster than a spread. */
+/**
+ * Copies an operation before passing it to a replica, which might mutate it. Listing the properties is faster than a
+ * spread.
+ */
 const copyOf = ({ kind, field, key, value, element, amount, index, parent, to, number }: Operation): Operation => ({
   kind,
   field,
@@ -174,8 +183,8 @@ function applyTo(world: World, region: Region, operation: Operation): Awaitable<
 }
 
 /**
- * Reads every replica's value again if the operation contacted other replicas, which an adapter reports with `context.learned`. Such
- * an operation can change those replicas, so their cached values may be stale.
+ * Reads every replica's value again if the operation contacted other replicas, which an adapter reports with
+ * `context.learned`. Such an operation can change those replicas, so their cached values may be stale.
  */
 async function readOthersAgain(refusal: string | undefined, { regions, coordination }: World) {
   const { learnedPairs } = coordination;
@@ -257,7 +266,9 @@ function canonical({ adapter }: World, value: unknown): unknown {
 
 const NONE: readonly number[] = [];
 
-/** For an erase or move, returns the earlier inserts and moves of the same list item or tree node, which it supersedes. */
+/**
+ * For an erase or move, returns the earlier inserts and moves of the same list item or tree node, which it supersedes.
+ */
 function replacedBy(
   world: World,
   region: Region,
@@ -268,8 +279,8 @@ function replacedBy(
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
   const isPlaced = (each: number) => same(world.operationLog.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
-  // The replica shows the item, but no operation that it certainly received put it there. So look among the operations that it may
-  // have received.
+  // The replica shows the item, but no operation that it certainly received put it there. So look among the operations
+  // that it may have received.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
   const { field } = cell.group;
   if (field.type !== "list" || field.moves || placed.length < 2) return placed;
@@ -278,7 +289,8 @@ function replacedBy(
 }
 
 /**
- * Records in the coverage statistics that a replica accepted this kind of operation. A removal counts only if it removed something.
+ * Records in the coverage statistics that a replica accepted this kind of operation. A removal counts only if it
+ * removed something.
  */
 function noteAccepted({ truth, coverage }: World, kind: OperationKind, number: number): void {
   if ((kind !== "remove" && kind !== "delete") || truth.dominatesAny(number)) {
@@ -304,8 +316,8 @@ function handleRefusal(world: World, region: Region, refusal: string): true {
 }
 
 /**
- * Updates the reference model for a replica that read other replicas' state directly during its operation: it now has their
- * operations.
+ * Updates the reference model for a replica that read other replicas' state directly during its operation: it now has
+ * their operations.
  */
 function learnBefore({ truth, coordination }: World, region: Region): void {
   const { learnedPairs } = coordination;
@@ -314,7 +326,10 @@ function learnBefore({ truth, coordination }: World, region: Region): void {
   }
 }
 
-/** Updates the reference model for the other replicas that an operation synced directly, without a message, and checks their values. */
+/**
+ * Updates the reference model for the other replicas that an operation synced directly, without a message, and checks
+ * their values.
+ */
 function learnAfter(world: World, region: Region): boolean {
   const { truth, regions } = world;
   const { learnedPairs } = world.coordination;
@@ -338,19 +353,22 @@ function noteRestartBetween({ truth, coverage }: World, region: Region, { kind }
   }
 }
 
-/** Counter increments are powers of three below 3^MAX_POWER, so that a wrong sum reveals which increment was lost or counted twice. */
+/**
+ * Counter increments are powers of three below 3^MAX_POWER, so that a wrong sum reveals which increment was lost or
+ * counted twice.
+ */
 const MAX_POWER = 16;
 /** Large counter increments that overflow 32-bit integers. One increment in 16 is large. */
 const LARGE_INCREMENTS: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
 /**
- * An upper bound on the sum of a schedule's small counter increments. It is reserved so that large ones cannot push the total past
- * 2^53.
+ * An upper bound on the sum of a schedule's small counter increments. It is reserved so that large ones cannot push the
+ * total past 2^53.
  */
 const SMALL_DELTAS_TOTAL = 2 ** 33;
 
 /**
- * Builds an operation from a template and the random integer `choice`. Returns undefined if the region's current state does not allow
- * the operation.
+ * Builds an operation from a template and the random integer `choice`. Returns undefined if the region's current state
+ * does not allow the operation.
  */
 function makeOperation(
   world: World,
@@ -386,8 +404,8 @@ function makeOperation(
     case "decrement":
       return operation(world, kind, field.name, key, undefined, element, chooseAmount(world, cell, choice), 0, "");
     case "transfer": {
-      // Pick the recipient of a bounded counter's quota. It is sometimes the sender itself, to test that a self-transfer changes
-      // nothing.
+      // Pick the recipient of a bounded counter's quota. It is sometimes the sender itself, to test that a
+      // self-transfer changes nothing.
       const to = (region.index + 1 + ((choice >>> 2) % world.regions.length)) % world.regions.length;
       return operation(
         world,
@@ -429,8 +447,8 @@ const shownItems = (region: Region, cell: Cell): readonly unknown[] =>
   asItems(readView(region.view ?? region.replica.value(), cell.group)) ?? [];
 
 /**
- * Chooses the index for a list insert. Half of the inserts go directly before or after the region's previous one, because people
- * mostly continue typing in the same place.
+ * Chooses the index for a list insert. Half of the inserts go directly before or after the region's previous one,
+ * because people mostly continue typing in the same place.
  */
 function chooseIndex(world: World, region: Region, cell: Cell, choice: number): number {
   const items = shownItems(region, cell);
@@ -444,7 +462,10 @@ function chooseIndex(world: World, region: Region, cell: Cell, choice: number): 
 const shownParents = (region: Region, cell: Cell): ReadonlyMap<string, string> =>
   new Map(asPairs(readView(region.view ?? region.replica.value(), cell.group)));
 
-/** Whether a tree node may be placed under `parent`: it must be the root (""), or an existing node outside the node's own subtree. */
+/**
+ * Whether a tree node may be placed under `parent`: it must be the root (""), or an existing node outside the node's
+ * own subtree.
+ */
 const canHaveParent = (node: string, parent: string, parents: ReadonlyMap<string, string>): boolean =>
   parent === "" || (parent !== node && parents.has(parent) && !listAncestors(parent, parents).includes(node));
 
@@ -484,8 +505,8 @@ function operation(
 }
 
 /**
- * A placeholder in a field's `values` list that means "generate a unique value". It replaces a default value that the CRDT does not
- * support.
+ * A placeholder in a field's `values` list that means "generate a unique value". It replaces a default value that the
+ * CRDT does not support.
  */
 export const NEW_VALUE = Symbol("a new value");
 
@@ -493,8 +514,8 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
   const { field } = cell.group;
   const special = (field.type === "register" || field.type === "map" ? field.values : undefined) ?? DEFAULT_VALUES;
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
-  // When undo is tested, rewrite the register's current value instead of writing an edge-case value. All other writes are unique, so
-  // that a value restored by an undo identifies its write.
+  // When undo is tested, rewrite the register's current value instead of writing an edge-case value. All other writes
+  // are unique, so that a value restored by an undo identifies its write.
   if (world.pool.hasUndo) return findCurrentValue(world, region, cell) ?? freshValue(world, cell);
   const value = special.length === 0 ? NEW_VALUE : special[world.choose(choice >>> 2, special.length)];
   return value === NEW_VALUE ? freshValue(world, cell) : value;
@@ -512,8 +533,8 @@ function freshValue(world: World, cell: Cell): unknown {
 }
 
 /**
- * Chooses the amount of a bounded counter's decrement or transfer. Some schedules scale it to the initial value, which small amounts
- * would never exhaust.
+ * Chooses the amount of a bounded counter's decrement or transfer. Some schedules scale it to the initial value, which
+ * small amounts would never exhaust.
  */
 function chooseAmount(world: World, { group: { field } }: Cell, choice: number): number {
   const stock = world.wide && field.type === "bounded-counter" ? (field.initial ?? 0) : 0;
@@ -529,7 +550,10 @@ function chooseDelta(world: World, cell: Cell, choice: number): number {
   return choice % 2 === 1 && canDecrease && size > 0 ? -size : size;
 }
 
-/** Chooses the magnitude of a counter increment. A schedule's total stays below 2^53, because CRDTs need not be exact beyond that. */
+/**
+ * Chooses the magnitude of a counter increment. A schedule's total stays below 2^53, because CRDTs need not be exact
+ * beyond that.
+ */
 function chooseSize(world: World, choice: number): number {
   const place = choice % 16;
   if (place === 14) return 0;

@@ -13,8 +13,8 @@ const MICROTASKS = 3;
 const TURNS: readonly number[] = [0, 0, 0, 1, 2, 3, 4, 5];
 
 /**
- * The operation kinds that may race with a message delivery. List operations are excluded, because the message could shift their
- * index.
+ * The operation kinds that may race with a message delivery. List operations are excluded, because the message could
+ * shift their index.
  */
 const KINDS: ReadonlySet<OperationKind> = new Set(["set", "delete", "add", "remove", "increment", "reset"]);
 
@@ -31,8 +31,8 @@ export function chooseOverlap(world: World, event: "operation" | "deliver", bits
 }
 
 /**
- * Returns a predicate for the messages that may race with the current event on the same replica. Two messages from one sender may not,
- * because their order could matter and would be unknown.
+ * Returns a predicate for the messages that may race with the current event on the same replica. Two messages from one
+ * sender may not, because their order could matter and would be unknown.
  */
 export const canOverlap =
   (world: World, event: "operation" | "deliver") =>
@@ -45,8 +45,8 @@ export const canOverlap =
   };
 
 /**
- * Runs an event concurrently with a message delivery on the same replica. Either may take effect first, so the reference model treats
- * the message as possibly received during the event, and as received afterwards.
+ * Runs an event concurrently with a message delivery on the same replica. Either may take effect first, so the
+ * reference model treats the message as possibly received during the event, and as received afterwards.
  */
 export function* performOverlapped(
   world: World,
@@ -97,8 +97,8 @@ export function* performOverlapped(
 }
 
 /**
- * Runs two calls concurrently, with a delay of `turns` between their starts (see `Overlap`). Waits for both even if one fails, so that
- * neither is still running during the next event.
+ * Runs two calls concurrently, with a delay of `turns` between their starts (see `Overlap`). Waits for both even if one
+ * fails, so that neither is still running during the next event.
  */
 function runBoth<Own, Other>(own: () => Promise<Own>, other: () => Promise<Other>, { isFirst, turns }: Overlap) {
   const later = async <Answer>(call: () => Promise<Answer>): Promise<Answer> => {

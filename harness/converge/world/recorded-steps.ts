@@ -1,5 +1,5 @@
-// Records a CRDT schedule as named steps, and replays them. A generated event's integers change their meaning when earlier events are
-// removed, so shrinking and counterexample files use this form instead.
+// Records a CRDT schedule as named steps, and replays them. A generated event's integers change their meaning when
+// earlier events are removed, so shrinking and counterexample files use this form instead.
 
 import { z } from "zod";
 import type { Loss } from "../../contracts/crdt-adapter.ts";
@@ -101,14 +101,17 @@ export const recordingSchema = z.object({
   /** The names of the adapter's message encodings at the time of recording. */
   encodings: z.array(z.string()).min(1),
   /**
-   * `finish` holds random bits that select the final exchange's encoding and delivery order. `random` seeds the replicas'
-   * `context.random`.
+   * `finish` holds random bits that select the final exchange's encoding and delivery order. `random` seeds the
+   * replicas' `context.random`.
    */
   finish: z.int().nonnegative(),
   random: z.int().nonnegative(),
   /** The wall clocks' initial time. Older files omit it, and start in January 1970. */
   startMs: z.int().nonnegative().optional(),
-  /** The adapter behaviour that was detected before the search, stored so that a replay applies the same checks (see `Traits`). */
+  /**
+   * The adapter behaviour that was detected before the search, stored so that a replay applies the same checks (see
+   * `Traits`).
+   */
   writesLate: z.literal(true).optional(),
   sendsInParts: z.literal(true).optional(),
   overlaps: z.literal(true).optional(),
@@ -118,7 +121,9 @@ export const recordingSchema = z.object({
 
 export type Recording = z.infer<typeof recordingSchema>;
 
-/** Converts the current event (`world.action`) into a replayable step. It may be called before or after the event runs. */
+/**
+ * Converts the current event (`world.action`) into a replayable step. It may be called before or after the event runs.
+ */
 export function recordStep({ action, adapter, capabilities }: World, event: EventKind): RecordedStep {
   const { encodings } = capabilities;
   const at = REGION_IDS[action.region]!;
@@ -182,8 +187,8 @@ function recordOperation(
 }
 
 /**
- * Thrown if a recorded step is no longer possible, because the adapter has changed. The replay then cannot show whether the bug is
- * fixed.
+ * Thrown if a recorded step is no longer possible, because the adapter has changed. The replay then cannot show whether
+ * the bug is fixed.
  */
 export class StaleStep extends UsageError {
   constructor(number: number, why: string) {
@@ -197,7 +202,9 @@ export class StaleStep extends UsageError {
 /** Replays recorded steps one at a time on a freshly reset simulation. */
 export class RecordedSteps {
   private readonly world: World;
-  /** Maps the recorded number of a message to its number in this run. A message that is not sent any more has no entry. */
+  /**
+   * Maps the recorded number of a message to its number in this run. A message that is not sent any more has no entry.
+   */
   private readonly messages = new Map<number, number>();
   private readonly steps: readonly RecordedStep[];
   private count = 0;
@@ -228,8 +235,8 @@ export class RecordedSteps {
   }
 
   /**
-   * Loads a recorded step's arguments into `world.action`. Returns false if the message or list item that it refers to does not exist
-   * in this run.
+   * Loads a recorded step's arguments into `world.action`. Returns false if the message or list item that it refers to
+   * does not exist in this run.
    */
   private loadStep(step: RecordedStep): boolean {
     const { action, adapter } = this.world;
@@ -272,8 +279,8 @@ export class RecordedSteps {
   }
 
   /**
-   * Resolves the message that a recorded step races with. Returns undefined if shrinking has removed it, in which case the step runs
-   * alone.
+   * Resolves the message that a recorded step races with. Returns undefined if shrinking has removed it, in which case
+   * the step runs alone.
    */
   private loadOverlap(step: RecordedStep): Overlap | undefined {
     if (!("during" in step) || !step.during || !this.world.capabilities.overlaps) return undefined;
@@ -334,8 +341,8 @@ function isTemplateOf(
 }
 
 /**
- * Maps a deserialized value back to the declared object that it equals. Generated schedules reuse that object, and a CRDT may compare
- * by `===`, so a replay must keep its identity.
+ * Maps a deserialized value back to the declared object that it equals. Generated schedules reuse that object, and a
+ * CRDT may compare by `===`, so a replay must keep its identity.
  */
 function originalOf(value: unknown, { cell, own }: OperationTemplate): unknown {
   if (typeof value !== "object" || value === null) return value;

@@ -1,6 +1,7 @@
 /**
- * The reference model: tracks which operations each replica has received, directly or through others, so that the checks can compute
- * its expected value. A set of operations is a bit set of `words` 32-bit words. All schedules reuse the same arrays.
+ * The reference model: tracks which operations each replica has received, directly or through others, so that the
+ * checks can compute its expected value. A set of operations is a bit set of `words` 32-bit words. All schedules reuse
+ * the same arrays.
  *
  * For one region, an operation can be:
  * - received: certainly delivered, but perhaps buffered until its causal predecessors arrive.
@@ -10,9 +11,9 @@
  * - dominated: superseded by a known operation, such as a later write.
  * - live: known, and not dominated.
  *
- * An operation's causes (causal predecessors) are the operations that its region knew when performing it. A region is closed if it
- * knows the causes of all its known operations, and certain if it also knows all its possible ones. An operation is unsure if its
- * region was not certain, so that it may have further causes.
+ * An operation's causes (causal predecessors) are the operations that its region knew when performing it. A region is
+ * closed if it knows the causes of all its known operations, and certain if it also knows all its possible ones. An
+ * operation is unsure if its region was not certain, so that it may have further causes.
  */
 export class ReferenceModel {
   words = 1;
@@ -22,7 +23,10 @@ export class ReferenceModel {
 
   /** The index of the region that performed each operation. */
   readonly region: Int32Array;
-  /** The number of the replica that performed each operation. Unlike the region's index, it changes after total data loss. */
+  /**
+   * The number of the replica that performed each operation. Unlike the region's index, it changes after total data
+   * loss.
+   */
   readonly author: Int32Array;
   readonly cell: Int32Array;
   /** The amount by which each operation changes its counter. */
@@ -30,41 +34,49 @@ export class ReferenceModel {
   /** Each operation's hybrid logical clock timestamp: its time (-1 if it has none) and its counter. */
   readonly stampL: Float64Array;
   readonly stampC: Float64Array;
-  /** Bit sets per operation: its causal predecessors (`deps`), and the operations that it overwrites or removes (`dominates`). */
+  /**
+   * Bit sets per operation: its causal predecessors (`deps`), and the operations that it overwrites or removes
+   * (`dominates`).
+   */
   readonly deps: Int32Array;
   readonly dominates: Int32Array;
 
   /**
-   * Bit sets of the operations on each register, counter, list or set element. `effects` has writes, adds, inserts and increments, and
-   * `removals` has removes, resets and erases.
+   * Bit sets of the operations on each register, counter, list or set element. `effects` has writes, adds, inserts and
+   * increments, and `removals` has removes, resets and erases.
    */
   readonly effects: Int32Array;
   readonly removals: Int32Array;
 
   /**
-   * Bit sets of operations per region: applied (`known`), overwritten or removed (`dominated`), and delivered but perhaps still
-   * buffered (`received`).
+   * Bit sets of operations per region: applied (`known`), overwritten or removed (`dominated`), and delivered but
+   * perhaps still buffered (`received`).
    */
   readonly known: Int32Array;
   readonly dominated: Int32Array;
   readonly received: Int32Array;
   /**
-   * A bit set per client of the operations that the server has confirmed. A delivered response confirms all operations that the server
-   * had when it responded.
+   * A bit set per client of the operations that the server has confirmed. A delivered response confirms all operations
+   * that the server had when it responded.
    */
   private readonly confirmed: Int32Array;
-  /** For each region, a bit set of the operations that it may have received. A message can carry more operations than it must. */
+  /**
+   * For each region, a bit set of the operations that it may have received. A message can carry more operations than it
+   * must.
+   */
   readonly possible: Int32Array;
   /**
-   * A bit set of the operations whose causal predecessors are not exactly known, because their region had gaps or uncertain
-   * deliveries.
+   * A bit set of the operations whose causal predecessors are not exactly known, because their region had gaps or
+   * uncertain deliveries.
    */
   readonly unsure: Int32Array;
-  /** For each operation in `unsure`, a bit set of its possible causal predecessors beyond the certain ones in `deps`. */
+  /**
+   * For each operation in `unsure`, a bit set of its possible causal predecessors beyond the certain ones in `deps`.
+   */
   private readonly maySee: Int32Array;
   /**
-   * Change counters per region, and per region and field. They grow whenever the applied operations change, so that unchanged data
-   * need not be rechecked.
+   * Change counters per region, and per region and field. They grow whenever the applied operations change, so that
+   * unchanged data need not be rechecked.
    */
   readonly changeCount: Int32Array;
   readonly fieldChangeCount: Int32Array;
@@ -74,14 +86,21 @@ export class ReferenceModel {
   private cellFields: Int32Array = new Int32Array(0);
   /** The sum of the increments that each region has applied to each counter. */
   readonly sums: Float64Array;
-  /** How many registers, counters, lists and set elements the model can track, including one slot for the adapter's custom operations. */
+  /**
+   * How many registers, counters, lists and set elements the model can track, including one slot for the adapter's
+   * custom operations.
+   */
   readonly cells: number;
 
-  /** The backing memory of the bit sets and counters that start at zero, so that one `fill` resets them for a new schedule. */
+  /**
+   * The backing memory of the bit sets and counters that start at zero, so that one `fill` resets them for a new
+   * schedule.
+   */
   private readonly zeroedMemory: Int32Array;
 
   /**
-   * @param cells the most registers, counters, lists and set elements in a schedule, plus one slot for custom operations
+   * @param cells the most registers, counters, lists and set elements in a schedule, plus one slot for custom
+   * operations
    * @param fields the number of fields, plus one slot for custom operations
    */
   constructor(regions: number, maxOperations: number, cells: number, fields: number) {
@@ -140,8 +159,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Registers a new operation of `region` with its causal predecessors, and returns its index. The caller must still mark it as
-   * applied.
+   * Registers a new operation of `region` with its causal predecessors, and returns its index. The caller must still
+   * mark it as applied.
    */
   add(region: number, cell: number, amount: number): number {
     const { words } = this;
@@ -169,8 +188,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Records that an operation supersedes earlier operations on `cell`, as a write supersedes the writes that it has seen. It
-   * supersedes those of its causal predecessors that are in the cell's bit set in `masks`.
+   * Records that an operation supersedes earlier operations on `cell`, as a write supersedes the writes that it has
+   * seen. It supersedes those of its causal predecessors that are in the cell's bit set in `masks`.
    */
   noteDominatesSeen(operation: number, masks: Int32Array, cell: number): void {
     const { words } = this;
@@ -190,7 +209,8 @@ export class ReferenceModel {
     const bit = 1 << (operation & 31);
     this.received[region * this.words + word]! |= bit;
     this.learnWord(region, word, bit);
-    // A local operation depends only on operations that the region already has, so the cached `isClosed` result stays valid.
+    // A local operation depends only on operations that the region already has, so the cached `isClosed` result stays
+    // valid.
     if (wasClosed && this.region[operation] === region) this.closedAt[region] = this.changeCount[region]!;
   }
 
@@ -223,7 +243,8 @@ export class ReferenceModel {
           waiting ^= bit;
           const operation = word * 32 + 31 - Math.clz32(bit);
           if (!this.covers(region, this.deps, operation * words)) continue;
-          // If the operation's causal predecessors are uncertain, it may stay buffered until all possible ones have arrived.
+          // If the operation's causal predecessors are uncertain, it may stay buffered until all possible ones have
+          // arrived.
           if (this.isUnsureOperation(operation) && !this.covers(region, this.maySee, operation * words)) continue;
           this.learnWord(region, word, bit);
           again = true;
@@ -259,7 +280,10 @@ export class ReferenceModel {
     return true;
   }
 
-  /** Whether the region's operations are causally closed: it has every causal predecessor of each operation that it has applied. */
+  /**
+   * Whether the region's operations are causally closed: it has every causal predecessor of each operation that it has
+   * applied.
+   */
   isClosed(region: number): boolean {
     if (this.closedAt[region] === this.changeCount[region]) return true;
     if (!this.hasAllCauses(region)) return false;
@@ -305,7 +329,10 @@ export class ReferenceModel {
     return this.sums[region * this.cells + cell]!;
   }
 
-  /** Returns the sum of a region's increments to a resettable counter, excluding those that an applied reset has cancelled. */
+  /**
+   * Returns the sum of a region's increments to a resettable counter, excluding those that an applied reset has
+   * cancelled.
+   */
   sumAfterResets(region: number, cell: number): number {
     const { words } = this;
     let sum = 0;
@@ -320,7 +347,10 @@ export class ReferenceModel {
     return sum;
   }
 
-  /** Returns one 32-bit word of a bit set: the writes to `cell` that the region has applied, and that are not overwritten or removed. */
+  /**
+   * Returns one 32-bit word of a bit set: the writes to `cell` that the region has applied, and that are not
+   * overwritten or removed.
+   */
   liveWord(region: number, cell: number, word: number): number {
     const { words } = this;
     const at = region * words + word;
@@ -328,8 +358,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Returns one 32-bit word of a bit set: the removals on `cell` that the region has applied, and that no later operation has
-   * superseded.
+   * Returns one 32-bit word of a bit set: the removals on `cell` that the region has applied, and that no later
+   * operation has superseded.
    */
   liveRemovalWord(region: number, cell: number, word: number): number {
     const { words } = this;
@@ -367,8 +397,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Resets a region's operations to a snapshot from `knowledgeOf`. Returns true if the region thereby loses an operation that it had
-   * applied.
+   * Resets a region's operations to a snapshot from `knowledgeOf`. Returns true if the region thereby loses an
+   * operation that it had applied.
    */
   restore(region: number, { known, received, possible }: Knowledge): boolean {
     const { words } = this;
@@ -401,8 +431,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Downgrades the region's operations that lack a causal predecessor from applied to possibly received, since a restart may drop
-   * them. Returns whether there were any.
+   * Downgrades the region's operations that lack a causal predecessor from applied to possibly received, since a
+   * restart may drop them. Returns whether there were any.
    */
   keepOnlyClosed(region: number): boolean {
     if (this.isClosed(region)) return false;
@@ -410,7 +440,9 @@ export class ReferenceModel {
     return true;
   }
 
-  /** Keeps only the operations in `kept` as certainly applied, and downgrades the region's others to possibly received. */
+  /**
+   * Keeps only the operations in `kept` as certainly applied, and downgrades the region's others to possibly received.
+   */
   private keepOnly(region: number, kept: Int32Array): void {
     const { words } = this;
     const before = kept.map((_, word) => this.mayKnowWord(region, word));
@@ -423,8 +455,8 @@ export class ReferenceModel {
    * Updates a client's operations when it receives a server response.
    * @param sure the client's own operations, and those that the response certainly contains
    * @param knowledge at `offset`, the operations that the server had when it responded
-   * @param mayForget true if the client may adopt an older server state, so that only `sure` remains certain. Otherwise it keeps all
-   * its operations, even if responses are reordered
+   * @param mayForget true if the client may adopt an older server state, so that only `sure` remains certain. Otherwise
+   * it keeps all its operations, even if responses are reordered
    */
   learnFromServer(client: number, sure: Int32Array, knowledge: Int32Array, offset: number, mayForget: boolean): void {
     const { words, confirmed: returned } = this;
@@ -475,7 +507,10 @@ export class ReferenceModel {
     return this.known[at]! | this.possible[at]!;
   }
 
-  /** Whether the region's expected value is fully determined: no delivery is uncertain, and no causal predecessor is missing. */
+  /**
+   * Whether the region's expected value is fully determined: no delivery is uncertain, and no causal predecessor is
+   * missing.
+   */
   isCertain(region: number): boolean {
     return this.covers(region, this.possible, region * this.words) && this.isClosed(region);
   }
@@ -487,7 +522,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Whether the region may have received an operation that satisfies `isTrue` on `cell` (a register, counter, list or set element).
+   * Whether the region may have received an operation that satisfies `isTrue` on `cell` (a register, counter, list or
+   * set element).
    */
   mayKnow(region: number, cell: number, isTrue: (operation: number) => boolean): boolean {
     for (let operation = 0; operation < this.count; operation++) {
@@ -505,7 +541,9 @@ export class ReferenceModel {
     return false;
   }
 
-  /** Whether any later operation overwrote or removed this one, even if all regions have since lost the later operation. */
+  /**
+   * Whether any later operation overwrote or removed this one, even if all regions have since lost the later operation.
+   */
   isEverDominated(operation: number): boolean {
     const bit = 1 << (operation & 31);
     for (let later = operation + 1; later < this.count; later++) {
@@ -514,7 +552,10 @@ export class ReferenceModel {
     return false;
   }
 
-  /** Whether more than one replica has operated on this register, counter, list or set element, regardless of what has been synced. */
+  /**
+   * Whether more than one replica has operated on this register, counter, list or set element, regardless of what has
+   * been synced.
+   */
   hasSeveralAuthors(cell: number): boolean {
     let first = -1;
     for (let operation = 0; operation < this.count; operation++) {
@@ -530,8 +571,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Marks an operation's causal predecessors as uncertain. They may include anything that its region possibly received, and the
-   * predecessors of what it has applied.
+   * Marks an operation's causal predecessors as uncertain. They may include anything that its region possibly received,
+   * and the predecessors of what it has applied.
    */
   noteUnsure(region: number, operation: number): void {
     const { words } = this;
@@ -557,8 +598,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Lists the operations on `cells` that may or may not be superseded, because it is uncertain whether a later operation had seen
-   * them.
+   * Lists the operations on `cells` that may or may not be superseded, because it is uncertain whether a later
+   * operation had seen them.
    */
   openEffects(region: number, cells: readonly { readonly index: number }[]): number[] {
     const { words, maySee } = this;
@@ -585,8 +626,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Builds a hypothetical copy of a region that has also applied the operations `known`, and in which `withoutEffect` are superseded.
-   * Returns its region index, which is valid until the next call.
+   * Builds a hypothetical copy of a region that has also applied the operations `known`, and in which `withoutEffect`
+   * are superseded. Returns its region index, which is valid until the next call.
    */
   suppose(region: number, known: readonly number[], withoutEffect: readonly number[]): number {
     const { words, cells, regions: supposed } = this;
@@ -612,7 +653,10 @@ export class ReferenceModel {
   }
 }
 
-/** A snapshot of one region's operations as bit sets: applied (`known`), delivered (`received`), and perhaps delivered (`possible`). */
+/**
+ * A snapshot of one region's operations as bit sets: applied (`known`), delivered (`received`), and perhaps delivered
+ * (`possible`).
+ */
 export interface Knowledge {
   readonly known: readonly number[];
   readonly received: readonly number[];
@@ -636,8 +680,8 @@ export class ListOrder {
   }
 
   /**
-   * Records the order in which a replica shows these inserted list items. Returns a pair that was previously seen in the opposite
-   * order, if any, in that earlier order.
+   * Records the order in which a replica shows these inserted list items. Returns a pair that was previously seen in
+   * the opposite order, if any, in that earlier order.
    */
   note(inserts: readonly number[]): readonly [number, number] | undefined {
     const { words, before } = this;

@@ -6,10 +6,16 @@ import { START_MS } from "../schedule/schedule.ts";
 import type { Knowledge } from "./reference-model.ts";
 import type { PreparedReplica } from "./replica.ts";
 
-/** The default region ids. They are deliberately unsorted, so that tie-breaking by id does not coincide with the regions' index order. */
+/**
+ * The default region ids. They are deliberately unsorted, so that tie-breaking by id does not coincide with the
+ * regions' index order.
+ */
 export const REGION_IDS: readonly string[] = ["fra", "cai", "iad", "gru", "syd", "nrt", "bom", "cpt", "arn"];
 
-/** Returns an id for every region index: the user's names first, then unused default ids, for example for a late-joining replica. */
+/**
+ * Returns an id for every region index: the user's names first, then unused default ids, for example for a late-joining
+ * replica.
+ */
 export function listRegionIds({
   regionNames: names,
 }: {
@@ -30,8 +36,8 @@ class WallClock {
 }
 
 /**
- * The simulation features that a replica's context exposes: link reachability, direct reads of other regions, and a shared key-value
- * service.
+ * The simulation features that a replica's context exposes: link reachability, direct reads of other regions, and a
+ * shared key-value service.
  */
 export interface ScheduleEnvironment {
   reaches(region: number, other: number): boolean;
@@ -52,7 +58,9 @@ class Context implements ReplicaContext {
   private readonly environment: ScheduleEnvironment;
   private randomNumbers: Random | undefined;
 
-  /** Selects this replica's random number sequence. Negative for the temporary copies on which merge laws are checked. */
+  /**
+   * Selects this replica's random number sequence. Negative for the temporary copies on which merge laws are checked.
+   */
   private readonly stream: number;
 
   constructor(region: Region, id: string, number: number, stream: number, environment: ScheduleEnvironment) {
@@ -73,8 +81,8 @@ class Context implements ReplicaContext {
   }
 
   /**
-   * Returns the replica's next seeded random number. It is an arrow function, so that it still works if the user destructures the
-   * context.
+   * Returns the replica's next seeded random number. It is an arrow function, so that it still works if the user
+   * destructures the context.
    */
   readonly random = (): number => {
     this.randomNumbers ??= new Random().seed(this.environment.randomSeed, this.stream);
@@ -108,7 +116,10 @@ interface Backup {
   readonly undoable: readonly UndoableChange[];
 }
 
-/** One simulated site: its CRDT replica, its wall clock, and the bookkeeping that the checks need. It outlives restarts of its replica. */
+/**
+ * One simulated site: its CRDT replica, its wall clock, and the bookkeeping that the checks need. It outlives restarts
+ * of its replica.
+ */
 export class Region {
   readonly index: number;
   readonly regions: readonly string[];
@@ -121,8 +132,8 @@ export class Region {
   /** How many times this region's replica has been replaced by one with a new id. */
   earlierIds = 0;
   /**
-   * Incremented when the region is restored from a backup or gets a new id, so that peers ignore the version in messages that it sent
-   * earlier.
+   * Incremented when the region is restored from a backup or gets a new id, so that peers ignore the version in
+   * messages that it sent earlier.
    */
   session = 0;
   /** Messages with a lower number were addressed to this region's previous replica, and must not be redelivered. */
@@ -137,8 +148,8 @@ export class Region {
   sent = 0;
   received = 0;
   /**
-   * The first `ownCount` entries are the operations performed under the current replica id. `broadcast` counts those already sent to
-   * peers.
+   * The first `ownCount` entries are the operations performed under the current replica id. `broadcast` counts those
+   * already sent to peers.
    */
   readonly own: Int32Array;
   ownCount = 0;
@@ -146,18 +157,20 @@ export class Region {
   /** The schedule's total operation count when this region last restarted, or -1 if it never has. */
   restartedAt = -1;
   /**
-   * The reference model's change counter (`changeCount`) when this replica was last checked, to skip redundant checks. -1 forces the
-   * next check.
+   * The reference model's change counter (`changeCount`) when this replica was last checked, to skip redundant checks.
+   * -1 forces the next check.
    */
   judgedAt = -1;
   /** The expected undo stack: the changes made by this replica's own operations, newest last. */
   undoable: UndoableChange[] = [];
   /**
-   * Whether this replica has attempted an undo. Rejecting the first attempt is allowed, because some libraries only start to track
-   * changes on that call.
+   * Whether this replica has attempted an undo. Rejecting the first attempt is allowed, because some libraries only
+   * start to track changes on that call.
    */
   hasUndone = false;
-  /** Each field's value and reference model change counter at its last check, so that unchanged fields can be skipped. */
+  /**
+   * Each field's value and reference model change counter at its last check, so that unchanged fields can be skipped.
+   */
   readonly shownFields: unknown[];
   readonly judgedFields: Int32Array;
 
@@ -229,8 +242,8 @@ export class Region {
   }
 
   /**
-   * Creates a context for temporary copies of this replica. They keep its id, but get their own random numbers, so that they do not
-   * affect the original's.
+   * Creates a context for temporary copies of this replica. They keep its id, but get their own random numbers, so that
+   * they do not affect the original's.
    */
   contextForCopies(environment: ScheduleEnvironment): ReplicaContext {
     return new Context(this, this.id, this.context.number, -this.context.number, environment);
@@ -247,13 +260,18 @@ export function sampleContext(genesis: unknown, ids = REGION_IDS): ReplicaContex
 /** The change that one operation made to a region's value of a field, or of one key of a field. */
 export interface UndoableChange {
   readonly group: CellGroup;
-  /** The value, item or element that the operation removed (`gone`) and added (`came`). Each is ABSENT if there is none. */
+  /**
+   * The value, item or element that the operation removed (`gone`) and added (`came`). Each is ABSENT if there is none.
+   */
   readonly gone: unknown;
   readonly came: unknown;
   /** The amount by which the operation changed a counter. */
   readonly amount: number;
   /** The list's items before the removal, to check that an undo restores the removed item to its position. */
   readonly among: readonly unknown[];
-  /** True if the change must still be in the replica's undo history. False if it may have been dropped, as after a restart. */
+  /**
+   * True if the change must still be in the replica's undo history. False if it may have been dropped, as after a
+   * restart.
+   */
   readonly isRemembered: boolean;
 }

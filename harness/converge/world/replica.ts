@@ -16,7 +16,10 @@ export const READERS = ["value", "state", "version", "stamp", "tombstones"] as c
 
 type Reader = (typeof READERS)[number] | "rights";
 
-/** A replica in the form that the simulation needs: its read-only methods are synchronous, and all others may return promises. */
+/**
+ * A replica in the form that the simulation needs: its read-only methods are synchronous, and all others may return
+ * promises.
+ */
 export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pick<Replica, Reader> {
   fork?(context: ReplicaContext): Awaitable<PreparedReplica>;
   /** Refreshes the cached results of async read-only methods. Absent if they are all synchronous. */
@@ -41,8 +44,8 @@ export interface PreparedAdapter extends Omit<LoadedAdapter, "create" | "load"> 
 }
 
 /**
- * Returns a copy of an adapter with some properties overridden. Methods stay bound to the original, because it may be a class
- * instance.
+ * Returns a copy of an adapter with some properties overridden. Methods stay bound to the original, because it may be a
+ * class instance.
  */
 export function withOverrides<Adapter extends object, Changes>(
   adapter: Adapter,
@@ -62,7 +65,10 @@ export function withOverrides<Adapter extends object, Changes>(
 const REQUIRED_METHODS = ["apply", "export", "receive", "value", "save"] as const;
 const OPTIONAL_METHODS = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
 
-/** Validates the object that an adapter's `create()` returned. @throws UsageError if a replica method is missing or not a function */
+/**
+ * Validates the object that an adapter's `create()` returned. @throws UsageError if a replica method is missing or not
+ * a function
+ */
 export function checkReplica(replica: unknown): AsyncReplica {
   const refuse = (message: string) => new UsageError(message, { code: "BAD_ADAPTER" });
   if (typeof replica !== "object" || replica === null) {
@@ -89,8 +95,8 @@ export class AsyncAdapterError extends UsageError {
 }
 
 /**
- * Asserts that a replica's read-only method returned synchronously, and returns its result. @throws AsyncAdapterError if it is a
- * promise
+ * Asserts that a replica's read-only method returned synchronously, and returns its result. @throws AsyncAdapterError
+ * if it is a promise
  */
 export function assertSynchronous<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
   if (answer instanceof Promise) {

@@ -1,5 +1,6 @@
-// The main loop for one schedule: reset the `World`, create the replicas, perform each event (events.ts), and run the final exchange
-// (final-exchange.ts), stopping at the first failure. Schedules of `defineReplicas` applications are delegated to ../replicas/run-schedule.ts.
+// The main loop for one schedule: reset the `World`, create the replicas, perform each event (events.ts), and run the
+// final exchange (final-exchange.ts), stopping at the first failure. Schedules of `defineReplicas` applications are
+// delegated to ../replicas/run-schedule.ts.
 
 import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";

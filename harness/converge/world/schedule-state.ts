@@ -1,5 +1,5 @@
-// The smaller components of the simulation state (`World`). They are allocated once, and `begin` resets them for each schedule. Arrays
-// indexed by a pair of regions a and b use the index `a * regions + b`.
+// The smaller components of the simulation state (`World`). They are allocated once, and `begin` resets them for each
+// schedule. Arrays indexed by a pair of regions a and b use the index `a * regions + b`.
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import type { Cell } from "../schedule/key-pool.ts";
 import type { Task } from "../task.ts";
@@ -24,14 +24,15 @@ export class Links {
 /** The newest version of each peer that each region has received. messages.ts exports deltas relative to it. */
 export class PeerVersions {
   /**
-   * Indexed by region and peer: the peer's version, the sequence number of the message that carried it, and a bit set of the
-   * operations that it covers.
+   * Indexed by region and peer: the peer's version, the sequence number of the message that carried it, and a bit set
+   * of the operations that it covers.
    */
   readonly version: unknown[];
   readonly sequence: Int32Array;
   readonly known: Int32Array;
   /**
-   * Whether each message records its sender's `version()`. It is turned off in those rounds of the final sync that need no versions.
+   * Whether each message records its sender's `version()`. It is turned off in those rounds of the final sync that need
+   * no versions.
    */
   areSent = true;
 
@@ -52,7 +53,9 @@ export class PeerVersions {
 
 /** The schedule's local operations. operation.ts records them, and the oracles read them. */
 export class OperationLog {
-  /** Indexed by operation number: the value that each operation wrote (ABSENT for a deletion), and the operation itself. */
+  /**
+   * Indexed by operation number: the value that each operation wrote (ABSENT for a deletion), and the operation itself.
+   */
   readonly written: unknown[] = [];
   readonly operations: Operation[] = [];
   readonly typed: ListInsert[] = [];
@@ -84,7 +87,10 @@ export interface ListInsert {
   readonly left: unknown;
   readonly right: unknown;
   readonly author: string;
-  /** False if tombstones may lie next to the item, so that `left` and `right` may not be its real neighbours inside the CRDT. */
+  /**
+   * False if tombstones may lie next to the item, so that `left` and `right` may not be its real neighbours inside the
+   * CRDT.
+   */
   readonly isSure: boolean;
 }
 
@@ -99,8 +105,8 @@ export class CheckMode {
   /** Whether an arriving message is compared with its fingerprint, to detect that it was mutated. */
   checksFingerprints = false;
   /**
-   * True while a value is compared with one of several hypothetical sets of received operations. A mismatch is then not recorded as a
-   * failure.
+   * True while a value is compared with one of several hypothetical sets of received operations. A mismatch is then not
+   * recorded as a failure.
    */
   isHypothetical = false;
   /** True just after two calls on one replica have overlapped, when either may have changed its clock or its state. */
@@ -115,10 +121,16 @@ export class CheckMode {
 
 /** Tracks replicas that read another replica's state, or a shared service, without a message. */
 export class Coordination {
-  /** Whether a replica has accessed shared state in the current schedule (`isUsed`), or in any schedule so far (`wasEverUsed`). */
+  /**
+   * Whether a replica has accessed shared state in the current schedule (`isUsed`), or in any schedule so far
+   * (`wasEverUsed`).
+   */
   isUsed = false;
   wasEverUsed = false;
-  /** The direct reads of one region's state by another during the current step, as flattened [reader, owner] index pairs. */
+  /**
+   * The direct reads of one region's state by another during the current step, as flattened [reader, owner] index
+   * pairs.
+   */
   readonly learnedPairs: number[] = [];
   private service: Map<string, unknown> | undefined;
 
@@ -155,7 +167,10 @@ export class FinalExchange {
   /** Each replica's value and state before the second sync round, to check that this round changes nothing. */
   readonly valuesBefore: unknown[];
   readonly statesBefore: unknown[];
-  /** Indexed by sender and receiver: the pending message's number (-1 if none), and the error code with which it was last rejected. */
+  /**
+   * Indexed by sender and receiver: the pending message's number (-1 if none), and the error code with which it was
+   * last rejected.
+   */
   readonly messages: Int32Array;
   readonly refusals: string[] = [];
 

@@ -1,6 +1,6 @@
-// Checks a CRDT's undo. Each region keeps a stack of the visible changes that its own operations made. An undo must revert the newest
-// change that can still be undone, and must not remove other replicas' writes. Where concurrent edits or a restart allow several
-// outcomes, all are accepted.
+// Checks a CRDT's undo. Each region keeps a stack of the visible changes that its own operations made. An undo must
+// revert the newest change that can still be undone, and must not remove other replicas' writes. Where concurrent edits
+// or a restart allow several outcomes, all are accepted.
 
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
@@ -22,8 +22,8 @@ export function noteUndoable(region: Region, { group, element }: Cell, { kind }:
     region.undoable.push(change);
     return;
   }
-  // Record the operation although it changed nothing visible. Undoing it can still have an effect, once other replicas have removed
-  // the data that masked it.
+  // Record the operation although it changed nothing visible. Undoing it can still have an effect, once other replicas
+  // have removed the data that masked it.
   const { type } = group.field;
   const came = type === "register" || type === "map" ? after : kind === "add" ? element : ABSENT;
   region.undoable.push({ group, gone: ABSENT, came, amount: 0, among: [], isRemembered: false });
@@ -68,8 +68,8 @@ function without(items: readonly unknown[], others: readonly unknown[]): unknown
 }
 
 /**
- * Applies an undo, and checks that it reverts the replica's newest undoable operation. Returns the equivalent ordinary operation, such
- * as an erase for an undone insert, or undefined if the undo was rejected or wrong.
+ * Applies an undo, and checks that it reverts the replica's newest undoable operation. Returns the equivalent ordinary
+ * operation, such as an erase for an undone insert, or undefined if the undo was rejected or wrong.
  */
 export function* applyUndo(
   world: World,
@@ -105,8 +105,8 @@ export function* applyUndo(
 }
 
 /**
- * Pops the change that an undo reverted from the expected undo stack. If the undo was wrong, returns a description of the expected
- * behaviour.
+ * Pops the change that an undo reverted from the expected undo stack. If the undo was wrong, returns a description of
+ * the expected behaviour.
  */
 function popUndoneChange(world: World, region: Region, changes: readonly UndoableChange[]): string | undefined {
   const { undoable } = region;
@@ -116,8 +116,8 @@ function popUndoneChange(world: World, region: Region, changes: readonly Undoabl
   const [change] = changes;
   if (change === undefined) {
     if (newest !== undefined && newest === undoable.at(-1)) return expected;
-    // The undo changed nothing. The replica may have skipped and discarded older undo entries too, so none of them is certain any
-    // more.
+    // The undo changed nothing. The replica may have skipped and discarded older undo entries too, so none of them is
+    // certain any more.
     undoable.pop();
     for (const [at, own] of undoable.entries()) undoable[at] = { ...own, isRemembered: false };
     return undefined;
@@ -139,8 +139,8 @@ function expectedOf({ id, undoable }: Region, newest: UndoableChange | undefined
 }
 
 /**
- * Checks that undoing an erase restores the list item between its former neighbours. Skipped if a neighbour is gone, or another
- * replica has touched any of the three items.
+ * Checks that undoing an erase restores the list item between its former neighbours. Skipped if a neighbour is gone, or
+ * another replica has touched any of the three items.
  */
 export function judgeRestoredPosition(world: World, region: Region, erase: UndoableChange): void {
   const { group, gone, among } = erase;
@@ -160,9 +160,9 @@ export function judgeRestoredPosition(world: World, region: Region, erase: Undoa
 }
 
 /**
- * Whether an undo wrongly removes another replica's write. This check uses the operation history, because two replicas can write the
- * same value. After the undo, a register must show a write that no other replica has overwritten, and an add-wins set must keep each
- * element that another replica has added.
+ * Whether an undo wrongly removes another replica's write. This check uses the operation history, because two replicas
+ * can write the same value. After the undo, a register must show a write that no other replica has overwritten, and an
+ * add-wins set must keep each element that another replica has added.
  */
 function removesForeignWrite(world: World, region: Region, { group, gone, came }: UndoableChange): boolean {
   const { truth } = world;
@@ -180,7 +180,10 @@ function removesForeignWrite(world: World, region: Region, { group, gone, came }
   return others.length > 0 && !truth.mayKnow(region.index, cells[0]!.index, isRight);
 }
 
-/** Lists other replicas' writes to `cell` that are still in effect in this region, excluding any that their author may have undone. */
+/**
+ * Lists other replicas' writes to `cell` that are still in effect in this region, excluding any that their author may
+ * have undone.
+ */
 function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
   const { truth } = world;
   const { operations } = world.operationLog;
@@ -204,13 +207,14 @@ function isInverse(world: World, region: Region, own: UndoableChange, change: Un
   if (!same(own.came, change.gone) || own.amount !== -change.amount) return false;
   if (same(own.gone, change.came)) return true;
   const { type } = own.group.field;
-  // Undoing a register write need not restore the previous value if another replica has also written, because that write may now win.
+  // Undoing a register write need not restore the previous value if another replica has also written, because that
+  // write may now win.
   return (type === "register" || type === "map") && !isOnlyWriter(world, region, own.group);
 }
 
 /**
- * Whether a correct undo must revert this change: it is still in the replica's undo history, and no other replica can have removed or
- * replaced it.
+ * Whether a correct undo must revert this change: it is still in the replica's undo history, and no other replica can
+ * have removed or replaced it.
  */
 function mustBeUndone(world: World, region: Region, { group, gone, came, isRemembered }: UndoableChange): boolean {
   if (!isRemembered || (world.capabilities.partial && !world.truth.isCertain(region.index))) return false;
@@ -219,8 +223,8 @@ function mustBeUndone(world: World, region: Region, { group, gone, came, isRemem
 }
 
 /**
- * Whether the region cannot have received another replica's erase, move or restore of this list item. Any undo by the item's author
- * also counts as touching it, because undoing the insert of an erased item has no visible effect.
+ * Whether the region cannot have received another replica's erase, move or restore of this list item. Any undo by the
+ * item's author also counts as touching it, because undoing the insert of an erased item has no visible effect.
  */
 function isUntouched({ truth, operationLog }: World, region: Region, { cells }: CellGroup, item: unknown): boolean {
   const { written, operations } = operationLog;

@@ -21,9 +21,15 @@ export interface WorldOptions {
   maxEvents: number;
   /** False for a control run that tests whether a browser's HTTP cache causes a failure. */
   hasHttpCache?: boolean;
-  /** True for a control run that tests whether equal timestamps cause a failure: the wall clocks advance 1 ms before each action. */
+  /**
+   * True for a control run that tests whether equal timestamps cause a failure: the wall clocks advance 1 ms before
+   * each action.
+   */
   separatesActions?: boolean;
-  /** With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search small. */
+  /**
+   * With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search
+   * small.
+   */
   arguments?: "any" | "unit";
   /** The names of the message encodings to use, in order. Default: all of the adapter's encodings. */
   encodings?: readonly string[];
@@ -35,13 +41,19 @@ export interface WorldOptions {
 }
 
 /**
- * The number of sync rounds that end a schedule with a server: in the first, clients learn what the server lacks, in the second they
- * resend it, and in the third they receive the complete state.
+ * The number of sync rounds that end a schedule with a server: in the first, clients learn what the server lacks, in
+ * the second they resend it, and in the third they receive the complete state.
  */
 export const SERVER_ROUNDS = 3;
-/** The maximum number of final exchange rounds in which a server that persists asynchronously must flush and distribute all writes. */
+/**
+ * The maximum number of final exchange rounds in which a server that persists asynchronously must flush and distribute
+ * all writes.
+ */
 export const MAX_LATE_ROUNDS = 20;
-/** The limit on sync rounds with pagination. At worst, each operation takes one round to reach the server, and one to come back. */
+/**
+ * The limit on sync rounds with pagination. At worst, each operation takes one round to reach the server, and one to
+ * come back.
+ */
 export const maxPaginatedRounds = (operations: number): number => 2 * operations + SERVER_ROUNDS;
 
 /** A schedule's initial configuration: its keys, random seeds and start time. */
@@ -52,8 +64,8 @@ export interface ScheduleSetup {
   /** The seed of the random numbers that replicas get from `context.random`. */
   randomSeed: number;
   /**
-   * An extra random number generator, set only for "wide" schedules, which draw from all declared keys and arguments. The 8-bit
-   * integers stored in each event are too small to select among so many.
+   * An extra random number generator, set only for "wide" schedules, which draw from all declared keys and arguments.
+   * The 8-bit integers stored in each event are too small to select among so many.
    */
   wide?: Random | undefined;
   /** The initial time of every region's wall clock. */
@@ -61,9 +73,9 @@ export interface ScheduleSetup {
 }
 
 /**
- * The complete state of the simulation during one schedule: the replicas (`regions`), the network (`mail`, `links`), the reference
- * model (`truth`), and the first failure. To avoid allocations, all schedules reuse one instance: `begin` resets it, events.ts
- * advances it, and final-exchange.ts runs the final checks.
+ * The complete state of the simulation during one schedule: the replicas (`regions`), the network (`mail`, `links`),
+ * the reference model (`truth`), and the first failure. To avoid allocations, all schedules reuse one instance: `begin`
+ * resets it, events.ts advances it, and final-exchange.ts runs the final checks.
  */
 export class World implements ScheduleEnvironment {
   // Configuration and statistics that persist across schedules.
@@ -100,7 +112,10 @@ export class World implements ScheduleEnvironment {
   // The schedule's progress and outcome.
   event = 0;
   readonly action = new Action();
-  /** The argument object for a replica's `export()`. All calls reuse it, which is safe because adapters must not keep it. */
+  /**
+   * The argument object for a replica's `export()`. All calls reuse it, which is safe because adapters must not keep
+   * it.
+   */
   readonly request: { peer: string; since: unknown; from: number; to: number } = {
     peer: "",
     since: undefined,
@@ -114,7 +129,10 @@ export class World implements ScheduleEnvironment {
   private replicaNumber = 0;
   /** True once an operation has changed its replica's value. */
   hasChanged = false;
-  /** The hash of a replica's initial value. For an adapter that declares no fields, it reveals whether any operation had an effect. */
+  /**
+   * The hash of a replica's initial value. For an adapter that declares no fields, it reveals whether any operation had
+   * an effect.
+   */
   initialValueHash: number | undefined;
   failure: Failure | undefined;
 
@@ -192,8 +210,8 @@ export class World implements ScheduleEnvironment {
   }
 
   /**
-   * Picks an index below `count`, from an event's random `bits`. Those few bits cannot reach high indexes, so schedules that must
-   * cover all keys and list positions use a separate random number generator (`wide`).
+   * Picks an index below `count`, from an event's random `bits`. Those few bits cannot reach high indexes, so schedules
+   * that must cover all keys and list positions use a separate random number generator (`wide`).
    */
   choose(bits: number, count: number): number {
     return this.wide === undefined ? bits % count : this.wide.below(count);
@@ -279,7 +297,10 @@ function created(replica: PreparedReplica, { adapter }: World, region: Region): 
   region.stampC = stamp.c;
 }
 
-/** If a replica's `value()` lacks a declared field, returns the undeclared property that is probably a misspelling of it. */
+/**
+ * If a replica's `value()` lacks a declared field, returns the undeclared property that is probably a misspelling of
+ * it.
+ */
 function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapter): string | undefined {
   const shown = Object.keys(view ?? {});
   const strange = shown.filter((name) => !fields.some((declared) => declared.name === name));
@@ -295,30 +316,37 @@ export interface Failure {
   event: number;
   /** The index of the region in which the failure was detected. */
   region: number;
-  /** For a divergence in which neither value is wrong by itself, the index of the region that disagrees with `region`. */
+  /**
+   * For a divergence in which neither value is wrong by itself, the index of the region that disagrees with `region`.
+   */
   comparedWith?: number | undefined;
   expected: string;
   actual: string;
   /**
-   * The wrong field's name, or the exception's location or text. Failures of one check are grouped by it, because they may be
-   * different bugs.
+   * The wrong field's name, or the exception's location or text. Failures of one check are grouped by it, because they
+   * may be different bugs.
    */
   about: string | undefined;
   /** True if the code under test threw an exception. */
   thrown: boolean;
   /** The file and line of the exception. */
   place?: string | undefined;
-  /** The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure. */
+  /**
+   * The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure.
+   */
   lacks?: string[];
-  /** The number of steps that an application actually ran. A scripted schedule runs far fewer steps than it has generated events. */
+  /**
+   * The number of steps that an application actually ran. A scripted schedule runs far fewer steps than it has
+   * generated events.
+   */
   performedSteps?: number;
   /** If an application's replica showed the wrong data, samples of the data that it should have shown. */
   expectedViews?: readonly unknown[];
 }
 
 /**
- * The arguments and the outcome of the running event. All events reuse this object, and each kind of event reads only the properties
- * that apply to it.
+ * The arguments and the outcome of the running event. All events reuse this object, and each kind of event reads only
+ * the properties that apply to it.
  */
 class Action {
   /** The index of the region in which the event happens. */
@@ -357,6 +385,9 @@ export interface Overlap {
   message: number;
   /** True if the message's `receive()` starts before the other call. */
   isFirst: boolean;
-  /** The delay before the second call starts. Values up to 3 count microtasks, and each one above that is a turn of the event loop. */
+  /**
+   * The delay before the second call starts. Values up to 3 count microtasks, and each one above that is a turn of the
+   * event loop.
+   */
   turns: number;
 }

@@ -13,8 +13,8 @@ export function nearestName(written: string, names: Iterable<string>): string | 
 }
 
 /**
- * Builds the suffix of an "unknown name" error, which starts with a space: the nearest name, or the names that contain the
- * written one as a word, or else the valid names.
+ * Builds the suffix of an "unknown name" error, which starts with a space: the nearest name, or the names that contain
+ * the written one as a word, or else the valid names.
  */
 export function didYouMean(written: string, names: Iterable<string>): string {
   const all = [...new Set(names)];

@@ -32,7 +32,10 @@ export interface OptionMetadata {
   examples?: readonly string[];
   argument?: string;
   choices?: readonly string[] | undefined;
-  /** True if the option takes several values: as a repeated flag, a comma-separated list, or an array in a configuration file. */
+  /**
+   * True if the option takes several values: as a repeated flag, a comma-separated list, or an array in a configuration
+   * file.
+   */
   repeatable: boolean;
   /** True if the option is a flag without a value, such as `--quiet` or `--no-color`. */
   boolean: boolean;
@@ -46,7 +49,10 @@ export interface OptionMetadata {
   presets?: readonly Preset[];
 }
 
-/** A named set of option values. They override the defaults, but not flags, environment variables or the configuration file. */
+/**
+ * A named set of option values. They override the defaults, but not flags, environment variables or the configuration
+ * file.
+ */
 export interface Preset {
   name: string;
   summary: string;
@@ -318,7 +324,10 @@ type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default
 
 export interface OptionOrigin {
   kind: OriginKind;
-  /** Names the value's source: a flag, environment variable, file and key, or preset. For a derived value, gives the reason. */
+  /**
+   * Names the value's source: a flag, environment variable, file and key, or preset. For a derived value, gives the
+   * reason.
+   */
   detail: string;
 }
 
@@ -326,7 +335,9 @@ export interface OptionOrigin {
 export const isSetByUser = (origin: OptionOrigin | undefined): boolean =>
   origin !== undefined && !["default", "derived", "preset"].includes(origin.kind);
 
-/** The raw option values from one source, such as the command line. `texts` maps each option's key to its occurrences. */
+/**
+ * The raw option values from one source, such as the command line. `texts` maps each option's key to its occurrences.
+ */
 export interface OptionSource {
   kind: OriginKind;
   /** Names an option in this source, for messages and origins. */

@@ -39,8 +39,8 @@ const FURTHEST_MS = 3_650 * 86_400e3;
 const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
 
 /**
- * Parses a duration such as `250us`, `0.2ms`, `15s` or `72h` into ms. Every number except 0 needs a unit. A sign is allowed only
- * with `signed`.
+ * Parses a duration such as `250us`, `0.2ms`, `15s` or `72h` into ms. Every number except 0 needs a unit. A sign is
+ * allowed only with `signed`.
  */
 export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
   const ms = readDurationMs(text, options);
@@ -98,8 +98,8 @@ export type Rate = { perMinute: number } | "max";
 export function parseRate(text: string): Rate {
   const written = text.trim().toLowerCase();
   if (written === "max") return "max";
-  // Reject "1,200" and "1.200", which may contain a thousands separator. Only in a per-second rate is the period taken as a decimal
-  // point.
+  // Reject "1,200" and "1.200", which may contain a thousands separator. Only in a per-second rate is the period taken
+  // as a decimal point.
   const [, thousands, rest, per = ""] =
     /^([1-9]\d{0,2})(?:[,' ]|\.(?!\d+\s*\/\s*s))(\d{3})(\s*\/.*)?$/.exec(written) ?? [];
   if (thousands !== undefined) {

@@ -78,7 +78,8 @@ const COMMAND_TIMEOUT_MS = 15_000;
 
 /**
  * Implements `CleanupSystem` for the processes of one run.
- * @param parentPid the main process, which is excluded: it may carry the run's marker, but its process group belongs to the user
+ * @param parentPid the main process, which is excluded: it may carry the run's marker, but its process group belongs to
+ * the user
  */
 export function createCleanupSystem(runId: string, parentPid?: number): CleanupSystem {
   return {
@@ -133,8 +134,8 @@ export function updateCleanupRegistry(register: Register, order: Exclude<Supervi
 }
 
 /**
- * The messages to the supervisor process, sent as JSON lines on its standard input. They have no schema, because only Holdfast writes
- * them, and loading zod would triple the supervisor's start-up time.
+ * The messages to the supervisor process, sent as JSON lines on its standard input. They have no schema, because only
+ * Holdfast writes them, and loading zod would triple the supervisor's start-up time.
  */
 export type SupervisorRequest =
   | ({ type: "own" } & ProcessIdentity)

@@ -10,8 +10,8 @@ import {
   updateCleanupRegistry,
 } from "./cleanup.ts";
 
-// The supervisor process: reads resource registrations from standard input, and cleans up the remaining resources when the input
-// closes.
+// The supervisor process: reads resource registrations from standard input, and cleans up the remaining resources when
+// the input closes.
 
 /** Signals that a terminal, a shell or `kill` can send. A supervisor ignores them. Only the end of its pipe ends it. */
 const IGNORED_SIGNALS = ["SIGINT", "SIGHUP", "SIGTERM", "SIGQUIT", "SIGUSR2", "SIGPIPE"] as const;

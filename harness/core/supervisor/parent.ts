@@ -27,15 +27,22 @@ import { identifyProcess, listUserProcesses, RUN_ID_VARIABLE, signalProcess } fr
 export interface Supervisor {
   readonly runId: string;
   readonly pid: number;
-  /** Tags the user's programs started through this handle, so that `killUserPrograms` kills only that group. Default: 0. */
+  /**
+   * Tags the user's programs started through this handle, so that `killUserPrograms` kills only that group. Default: 0.
+   */
   readonly group?: number;
-  /** Environment variables to pass to every child, so that on Linux the supervisor can find even unregistered children. */
+  /**
+   * Environment variables to pass to every child, so that on Linux the supervisor can find even unregistered children.
+   */
   readonly childEnv: Readonly<Record<string, string>>;
-  /** execa, for `spawnSupervised`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
+  /**
+   * execa, for `spawnSupervised`. It is loaded with the supervisor, so that workers and simulations never pay for the
+   * import.
+   */
   readonly execa: ExecaMethod;
   /**
-   * Registers a running process to be killed when the run ends. If the process has ended, a later process with the same id is never
-   * killed.
+   * Registers a running process to be killed when the run ends. If the process has ended, a later process with the same
+   * id is never killed.
    */
   own(pid: number): void;
   disown(pid: number): void;
@@ -47,7 +54,9 @@ export interface Supervisor {
   disownCommand(command: readonly string[]): void;
   /** Resolves if the supervisor dies during the run, which leaves nothing to clean up after a crash. */
   readonly lost: Promise<Error>;
-  /** Cleans up everything that is still registered, and waits until the supervisor has ended. It can be called again. */
+  /**
+   * Cleans up everything that is still registered, and waits until the supervisor has ended. It can be called again.
+   */
   close(): Promise<CleanupReport>;
 }
 
@@ -178,7 +187,8 @@ export function spawnSupervised(
     // Disable execa's automatic SIGKILL after SIGTERM, because each caller applies its own grace period.
     forceKillAfterDelay: false,
   } as Options);
-  // If the system rejects the call itself, execa returns a stub that emits no events, for which a caller would wait forever.
+  // If the system rejects the call itself, execa returns a stub that emits no events, for which a caller would wait
+  // forever.
   if (!child.nodeChildProcess.spawnfile)
     throw new UnavailableError(
       `The system refused to start ${file}. Check its path, its arguments and the free memory.`,
@@ -197,8 +207,8 @@ export function killUserPrograms({ runId, group }: Supervisor): void {
 }
 
 /**
- * Makes a temporary folder that only this user can read. It is always removed at the end of the run, because it is registered with the supervisor
- * before it exists.
+ * Makes a temporary folder that only this user can read. It is always removed at the end of the run, because it is
+ * registered with the supervisor before it exists.
  */
 export function makeSupervisedTempFolder(supervisor: Supervisor, parent = tmpdir()): string {
   const folder = join(realpathSync(parent), `holdfast-${randomBytes(6).toString("hex")}`);

@@ -10,7 +10,9 @@ export function filterPidsWithTcpSockets(pids: readonly number[]): number[] {
   return pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
 }
 
-/** Whether all of a process's timers run on one thread. Node has further threads, but its timers are in the event loop. */
+/**
+ * Whether all of a process's timers run on one thread. Node has further threads, but its timers are in the event loop.
+ */
 export const hasOneTimerThread = (pid: number): boolean =>
   findExecutable(pid).some((file) => /^node(js)?$/.test(basename(file))) ||
   tryOr(() => readdirSync(`/proc/${pid}/task`).length === 1, false);

@@ -30,7 +30,10 @@ interface ProcessState {
   zombie: boolean;
 }
 
-/** proc(5): the second field is the name in parentheses, which may hold spaces and parentheses; state is field 3, start time field 22. */
+/**
+ * proc(5): the second field is the name in parentheses, which may hold spaces and parentheses; state is field 3, start
+ * time field 22.
+ */
 export function parseProcStat(stat: string): ProcessState | undefined {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   const [state, startTime] = [fields[0], fields[19]];
@@ -89,7 +92,10 @@ function childrenFromPs(): (pid: number) => ProcessIdentity[] {
 /** Every process of a run has this variable, so that processes that were never registered are found too. */
 export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 
-/** Lists the run's other processes, identified by the run id in their environment or by their file-lock limit. Empty outside Linux. */
+/**
+ * Lists the run's other processes, identified by the run id in their environment or by their file-lock limit. Empty
+ * outside Linux.
+ */
 export const listProcessesOfRun = (runId: string): ProcessIdentity[] =>
   processesThat(
     (pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || readProcessGroupTag(pid, runId) !== undefined,
@@ -120,8 +126,8 @@ const lockLimitOf = (runId: string): number =>
 const MAX_GROUPS = 64;
 
 /**
- * Reads a process's group tag, which Holdfast encodes in the inherited file-lock rlimit. Undefined if this run has not tagged the
- * process.
+ * Reads a process's group tag, which Holdfast encodes in the inherited file-lock rlimit. Undefined if this run has not
+ * tagged the process.
  */
 export function readProcessGroupTag(pid: number | string, runId: string): number | undefined {
   const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
@@ -129,9 +135,9 @@ export function readProcessGroupTag(pid: number | string, runId: string): number
 }
 
 /**
- * Marks the processes that `start` starts: their limit of file locks is a hash of the run id, plus their group. All descendants inherit
- * the limit, even daemons and programs with an empty environment. Linux no longer enforces this limit, so it does no
- * harm. Without `prlimit`, nothing is marked.
+ * Marks the processes that `start` starts: their limit of file locks is a hash of the run id, plus their group. All
+ * descendants inherit the limit, even daemons and programs with an empty environment. Linux no longer enforces this
+ * limit, so it does no harm. Without `prlimit`, nothing is marked.
  */
 export function withProcessMarker<Result>(runId: string, start: () => Result, group = 0): Result {
   const stopMarking = startTaggingChildProcesses(runId, group);
@@ -143,8 +149,8 @@ export function withProcessMarker<Result>(runId: string, start: () => Result, gr
 }
 
 /**
- * Tags every process that any thread spawns as belonging to the run, so that cleanup can find it. The returned function stops the
- * tagging.
+ * Tags every process that any thread spawns as belonging to the run, so that cleanup can find it. The returned function
+ * stops the tagging.
  */
 export function startTaggingChildProcesses(runId: string, group = 0): () => void {
   if (process.platform !== "linux") return () => {};
@@ -160,7 +166,10 @@ export function startTaggingChildProcesses(runId: string, group = 0): () => void
  * known to be the same. The id of a child is safe until the child is reaped.
  */
 
-/** Sends a signal to exactly this process, and to its group if it leads one. Another process with the same number gets no signal. */
+/**
+ * Sends a signal to exactly this process, and to its group if it leads one. Another process with the same number gets
+ * no signal.
+ */
 export function signalProcess(identity: ProcessIdentity, signal: NodeJS.Signals): void {
   const { pid } = identity;
   // Never signal pid 1: its group target, -1, would signal every process of this user.

@@ -72,7 +72,10 @@ export function makeCertificate(hosts: readonly string[] = []): Certificate {
   return certify(identity, identity, [encodeHostNames(hosts)]);
 }
 
-/** A certificate authority, for hosts that are not known when a client loads its trusted certificates. Its key never leaves memory. */
+/**
+ * A certificate authority, for hosts that are not known when a client loads its trusted certificates. Its key never
+ * leaves memory.
+ */
 export function makeAuthority(): { cert: string; issue(host: string): Certificate } {
   const authority = makeIdentity();
   // Strict verification, the default since Python 3.13, requires the key identifiers and the key usage.

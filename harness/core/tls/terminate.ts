@@ -2,7 +2,10 @@ import type { Socket } from "node:net";
 import { createSecureContext, TLSSocket, type TlsOptions } from "node:tls";
 import { type Certificate, makeAuthority, makeCertificate } from "./certificate.ts";
 
-/** Terminates TLS in front of the fault proxy, so that faults and the log can read commands, and the server needs no TLS. */
+/**
+ * Terminates TLS in front of the fault proxy, so that faults and the log can read commands, and the server needs no
+ * TLS.
+ */
 export interface TlsTermination {
   /** The certificate that clients must trust, as PEM. */
   ca: string;

@@ -1,5 +1,6 @@
-// Turns a parsed fault plan into concrete faults, in two steps. `resolveEntries` expands profiles, and validates names, parameters and
-// targets. `expandFaults` then unrolls repetitions for one round, makes the seeded random choices, and rejects overlaps.
+// Turns a parsed fault plan into concrete faults, in two steps. `resolveEntries` expands profiles, and validates names,
+// parameters and targets. `expandFaults` then unrolls repetitions for one round, makes the seeded random choices, and
+// rejects overlaps.
 
 import {
   type FaultDescription,
@@ -70,7 +71,10 @@ export interface PlanContext {
   sizes?: { readonly [Name in keyof FaultSizes]?: number | undefined };
 }
 
-/** A validated fault plan whose random choices and repetitions are not yet resolved. `expandFaults` resolves them for each round. */
+/**
+ * A validated fault plan whose random choices and repetitions are not yet resolved. `expandFaults` resolves them for
+ * each round.
+ */
 export interface FaultPlan {
   specs: readonly (FaultSpec | RandomFaults)[];
   /** The name of the profile, if the plan consists of a single profile. */
@@ -188,7 +192,8 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
     );
   }
   const text = profile.text(context.roundMs, sizes, context.catchUpMs);
-  // On an external server, replace pauses with partitions, which look the same to the workers and do not affect other clients.
+  // On an external server, replace pauses with partitions, which look the same to the workers and do not affect other
+  // clients.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };
   const off = changeable.flatMap((name) => (chosen[name] === 0 ? sizedFaults[name].names : []));
@@ -210,7 +215,8 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
   for (const { name, value } of entry.arguments) {
     if (given.has(name.text)) throw planError(name, `${name.text} is given twice.`);
     given.set(name.text, value);
-    // A fault's own parameter takes precedence over a common parameter of the same name, as `nth` does for reset-after-apply.
+    // A fault's own parameter takes precedence over a common parameter of the same name, as `nth` does for
+    // reset-after-apply.
     if (Object.hasOwn(fault.parameters, name.text)) continue;
     const known = commonParameters.find((candidate) => candidate === name.text);
     if (!known) {
@@ -303,8 +309,8 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
 }
 
 /**
- * Parses the value of `on=`: `grant`, `command(SET, "lock:*")`, or `grant#3` for the third grant. `#3` is for faults that use `nth`
- * for something else.
+ * Parses the value of `on=`: `grant`, `command(SET, "lock:*")`, or `grant#3` for the third grant. `#3` is for faults
+ * that use `nth` for something else.
  */
 function readEvent(token: Token): EventTrigger {
   const [, name = "", inner, count = "1"] = /^([a-z]+)\s*(?:\((.*)\))?(?:#(\d+))?$/is.exec(token.text) ?? [];
@@ -345,16 +351,18 @@ interface Occurrence extends Omit<FaultSpec, "timing"> {
   entry: number;
   trigger: FaultTrigger;
   /**
-   * Whether `random(...)` generated the fault. A random server or worker fault must not overlap another fault of its group on the same
-   * target.
+   * Whether `random(...)` generated the fault. A random server or worker fault must not overlap another fault of its
+   * group on the same target.
    */
   isRandom: boolean;
 }
 
 /**
- * Builds the concrete faults of one round. It unrolls repetitions, generates random faults, and resolves every target to a name.
+ * Builds the concrete faults of one round. It unrolls repetitions, generates random faults, and resolves every target
+ * to a name.
  * @param streamOf returns the random number generator for a plan entry, given the entry's index
- * @throws UsageError if a fault does not fit into the round, or if the same fault hits the same target twice at the same time
+ * @throws UsageError if a fault does not fit into the round, or if the same fault hits the same target twice at the
+ * same time
  */
 export function expandFaults(
   plan: FaultPlan,
@@ -427,7 +435,8 @@ function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Oc
 }
 
 function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number, { roundMs, rounds }: PlanContext) {
-  // For the error message, compute the round length that the fault needs: at least 1 ms past its start, even if it has no duration.
+  // For the error message, compute the round length that the fault needs: at least 1 ms past its start, even if it has
+  // no duration.
   const neededMs = Math.ceil(Math.max(startMs + Math.max(lastsMs, 0), startMs + 1));
   return planError(
     tokens.timing,
@@ -456,7 +465,8 @@ function drawOccurrence(
       sides: undefined,
       trigger: { kind: "at", atMs },
       forMs,
-      // Choose a random target only if the fault declares no default target. For example, a failover cannot target just any node.
+      // Choose a random target only if the fault declares no default target. For example, a failover cannot target just
+      // any node.
       terms: fault.defaultTarget === undefined ? terms.map(({ names }) => ({ names, isDrawn: true })) : terms,
       tokens: { timing: spec.name, target: spec.name },
       isRandom: true,
@@ -529,7 +539,10 @@ class TargetSchedule {
   }
 }
 
-/** The minimum gap between a random fault and other faults on the same server or worker, so that the target can recover from a kill. */
+/**
+ * The minimum gap between a random fault and other faults on the same server or worker, so that the target can recover
+ * from a kill.
+ */
 const recoveryMs = 500;
 
 const eventKey = ({ fault, trigger }: Occurrence, target: string): string =>

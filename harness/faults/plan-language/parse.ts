@@ -1,5 +1,5 @@
-// Parses and prints the fault plan language, such as `redis-pause(at=1s, for=2s, target=node:1)`. Every token keeps its source
-// position, so that errors can point at it. `fault-plan.ts` validates the parsed entries against a run.
+// Parses and prints the fault plan language, such as `redis-pause(at=1s, for=2s, target=node:1)`. Every token keeps its
+// source position, so that errors can point at it. `fault-plan.ts` validates the parsed entries against a run.
 
 import {
   endsOf,
@@ -100,7 +100,9 @@ function readArgument(scanner: Scanner, fault: string): { name: Token; value: To
   return { name, value };
 }
 
-/** Reads a parameter's value, up to the next comma or closing parenthesis that is outside quotes and nested parentheses. */
+/**
+ * Reads a parameter's value, up to the next comma or closing parenthesis that is outside quotes and nested parentheses.
+ */
 function readValue(scanner: Scanner): Token {
   const start = scanner.position;
   let depth = 0;
@@ -167,7 +169,10 @@ export function unquote(written: string): string {
   return text.slice(1, -1).replace(/\\(.)/gs, "$1");
 }
 
-/** Quotes a fault parameter's value if it has characters that the plan parser treats specially, so that it parses back unchanged. */
+/**
+ * Quotes a fault parameter's value if it has characters that the plan parser treats specially, so that it parses back
+ * unchanged.
+ */
 export const quoteIfNeeded = (text: string): string =>
   /^[^\s,()'"#=\\]+$/.test(text) ? text : `"${text.replace(/["\\]/g, "\\$&")}"`;
 
@@ -190,7 +195,10 @@ export function planError(token: Token, message: string): UsageError {
 
 const shownColumns = 100;
 
-/** Parses a token's text with `read`. A `UnitError` is rethrown as an error that points at the token's position in the fault plan. */
+/**
+ * Parses a token's text with `read`. A `UnitError` is rethrown as an error that points at the token's position in the
+ * fault plan.
+ */
 export function readToken<Value>(token: Token, read: (text: string) => Value): Value {
   try {
     return read(token.text);
@@ -207,20 +215,28 @@ export interface TargetCounts {
   sentinels?: number;
 }
 
-/** A parsed target such as `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is chosen at random later. */
+/**
+ * A parsed target such as `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is chosen at random later.
+ */
 interface Endpoint {
   kind: string;
   index: { from: number; to: number } | "any" | "all";
 }
 
-/** The names that one written target stands for, such as `worker:1..3` or `client:any-node:1`. Several terms are joined with `+`. */
+/**
+ * The names that one written target stands for, such as `worker:1..3` or `client:any-node:1`. Several terms are joined
+ * with `+`.
+ */
 export interface TargetTerm {
   names: readonly string[];
   /** Whether one of `names` is chosen at random. Otherwise the fault targets all of them. */
   isDrawn: boolean;
 }
 
-/** Parses fault targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Rejects targets that the run lacks. */
+/**
+ * Parses fault targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Rejects targets that the run
+ * lacks.
+ */
 export function readTargets(token: Token, fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
   return token.text.split("+").map((written) => readTerm(written.trim(), token, fault, counts));
 }
@@ -236,7 +252,10 @@ export function readSide(token: Token, counts: TargetCounts): string[] {
   });
 }
 
-/** Lists the links between the two sides of a partition. In a link's name, a Redis node comes last, as in `client:1-node:2`. */
+/**
+ * Lists the links between the two sides of a partition. In a link's name, a Redis node comes last, as in
+ * `client:1-node:2`.
+ */
 export const linksBetween = ({ a, b }: Sides): TargetTerm[] =>
   a.flatMap((one) =>
     b.map((other) => ({
@@ -246,8 +265,8 @@ export const linksBetween = ({ a, b }: Sides): TargetTerm[] =>
   );
 
 /**
- * Returns the targets of a fault without `target=`: its declared default, a random worker for worker faults, or else every target of
- * its first supported kind.
+ * Returns the targets of a fault without `target=`: its declared default, a random worker for worker faults, or else
+ * every target of its first supported kind.
  */
 export function defaultTargets(fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
   const { defaultTarget } = fault;
@@ -266,7 +285,9 @@ function termOf(ends: readonly Endpoint[], counts: TargetCounts): TargetTerm {
   return { names: second ? linkNames(first, second) : first, isDrawn: ends.some(({ index }) => index === "any") };
 }
 
-/** Names the links from each source to each destination. Links are undirected, so `b-a` is omitted if `a-b` is listed. */
+/**
+ * Names the links from each source to each destination. Links are undirected, so `b-a` is omitted if `a-b` is listed.
+ */
 function linkNames(sources: readonly string[], destinations: readonly string[]): string[] {
   const links = new Set<string>();
   for (const one of sources) {
@@ -330,8 +351,8 @@ function countOf(kind: string, counts: TargetCounts): number {
 }
 
 /**
- * Formats targets in the plan language, so that they parse back unchanged. Consecutive targets become a range, such as `worker:1..3`
- * or `client:1..4-node:1`.
+ * Formats targets in the plan language, so that they parse back unchanged. Consecutive targets become a range, such as
+ * `worker:1..3` or `client:1..4-node:1`.
  */
 function formatTargets(targets: readonly Target[]): string {
   const ranges = targets.map((ends) => ends.flatMap((end) => (end ? { ...end, last: end.number } : [])));
@@ -389,7 +410,9 @@ export function readParameter(parameter: FaultParameter, text: string): number |
 
 const readDefaults = new WeakMap<FaultParameter, number | string>();
 
-/** Returns a fault parameter's default in its canonical unit, such as ms or bytes, or undefined if it has no default. */
+/**
+ * Returns a fault parameter's default in its canonical unit, such as ms or bytes, or undefined if it has no default.
+ */
 export function defaultOf(parameter: FaultParameter): number | string | undefined {
   if (parameter.default === undefined) return undefined;
   if (!readDefaults.has(parameter)) readDefaults.set(parameter, readParameter(parameter, parameter.default));
@@ -397,8 +420,8 @@ export function defaultOf(parameter: FaultParameter): number | string | undefine
 }
 
 /**
- * Fills in a fault's default parameters. Freshly parsed plans already have them, but stored plans may predate a parameter, and clients
- * of the proxy's API may omit some.
+ * Fills in a fault's default parameters. Freshly parsed plans already have them, but stored plans may predate a
+ * parameter, and clients of the proxy's API may omit some.
  */
 export function withDefaults(
   { parameters = {} }: Partial<Pick<FaultDescription, "parameters">>,

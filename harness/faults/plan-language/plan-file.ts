@@ -3,8 +3,9 @@ import { UsageError } from "../../core/errors.ts";
 import { type FaultEntry, parseEntries, planError, type Source, type Token, tokenAt } from "./parse.ts";
 
 /**
- * Parses a fault plan in YAML or JSON: a list, either at the top level or under `faults`. Each element is a string in the plan
- * language, or a map such as `{name: redis-pause, every: 10s, for: 2s}`. Throws a `UsageError` with the position in the file.
+ * Parses a fault plan in YAML or JSON: a list, either at the top level or under `faults`. Each element is a string in
+ * the plan language, or a map such as `{name: redis-pause, every: 10s, for: 2s}`. Throws a `UsageError` with the
+ * position in the file.
  */
 export function parseStructured(source: Source): FaultEntry[] {
   const lines = new LineCounter();
@@ -37,7 +38,10 @@ export function parseStructured(source: Source): FaultEntry[] {
   });
 }
 
-/** Blanks out comments in JSON, which the YAML parser would read as text. Using spaces preserves the columns in error messages. */
+/**
+ * Blanks out comments in JSON, which the YAML parser would read as text. Using spaces preserves the columns in error
+ * messages.
+ */
 function withoutJsonComments(text: string): string {
   if (!/^\s*(?:[[{]|\/[/*])/.test(text)) return text;
   return text.replace(/"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|(?<![\w:])(\/\/.*|\/\*[\s\S]*?\*\/)/g, (found, comment) =>
@@ -63,7 +67,10 @@ function faultsOf(top: YamlMap, source: Source): Node {
   return list;
 }
 
-/** Parses a YAML string in the fault plan language. Token positions are mapped back to the file, unless the string contains escapes. */
+/**
+ * Parses a YAML string in the fault plan language. Token positions are mapped back to the file, unless the string
+ * contains escapes.
+ */
 function entriesIn(scalar: Node & { value: unknown }, source: Source): FaultEntry[] {
   const text = String(scalar.value);
   const start = source.text.indexOf(text, scalar.range?.[0] ?? 0);

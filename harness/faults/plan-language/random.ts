@@ -4,7 +4,10 @@ import { parseDurationMs, parseInteger, UnitError } from "../../core/config/unit
 import type { RandomStream } from "../../core/random-stream.ts";
 import { defaultOf, type FaultEntry, findFault, planError, readToken, type Token, tokenAt } from "./parse.ts";
 
-/** A parsed plan entry such as `random(faults=3, of=redis-pause+worker-stop, longest=1s)`, which generates faults from the seed. */
+/**
+ * A parsed plan entry such as `random(faults=3, of=redis-pause+worker-stop, longest=1s)`, which generates faults from
+ * the seed.
+ */
 export interface RandomFaults {
   kind: "random";
   count: number;
@@ -82,8 +85,8 @@ export function drawFault({ of, longestMs }: RandomFaults, roundMs: number, rand
 const toTens = (ms: number): number => Math.max(0, Math.floor(ms / 10) * 10);
 
 /**
- * Whether `random(...)` can generate this fault. It cannot invent required strings or partition sides, and skips faults with system
- * prerequisites.
+ * Whether `random(...)` can generate this fault. It cannot invent required strings or partition sides, and skips faults
+ * with system prerequisites.
  */
 function isDrawable({ parameters, needs }: FaultDescription): boolean {
   if (needs !== undefined) return false;
@@ -110,8 +113,8 @@ function drawParameters({ parameters }: FaultDescription, random: RandomStream):
 }
 
 /**
- * The range of random values for each parameter type, in canonical units such as ms and bytes. They are large enough to matter in a
- * round of a few seconds.
+ * The range of random values for each parameter type, in canonical units such as ms and bytes. They are large enough to
+ * matter in a round of a few seconds.
  */
 const ranges: Partial<Record<FaultParameter["type"], readonly [number, number]>> = {
   duration: [1, 200],

@@ -36,8 +36,8 @@ export const delayParameters = {
  *
  * If `p99` is set, the spread is chosen to make it the 99th percentile. No delay is negative.
  *
- * Consecutive delays are correlated through a Gaussian copula: an autoregressive series of normal numbers is mapped to the
- * distribution, which therefore stays unchanged.
+ * Consecutive delays are correlated through a Gaussian copula: an autoregressive series of normal numbers is mapped to
+ * the distribution, which therefore stays unchanged.
  */
 export function randomDelays(parameters: FaultParameters, random: () => number): () => number {
   const baseMs = numberParameter(parameters, "base", 0);
@@ -96,8 +96,8 @@ const lomax = (share: number) => (1 - share) ** (-1 / 3) - 1;
 const z99 = 2.3263478740408408;
 
 /**
- * The cumulative distribution function of the standard normal distribution. Abramowitz and Stegun, Handbook, 26.2.17: error below
- * 7.5e-8.
+ * The cumulative distribution function of the standard normal distribution. Abramowitz and Stegun, Handbook, 26.2.17:
+ * error below 7.5e-8.
  */
 function normalShare(z: number): number {
   const t = 1 / (1 + 0.2316419 * Math.abs(z));

@@ -1,4 +1,5 @@
-// The entry point of the fault proxy's process. It exposes `ProxyCore` to its parent over RPC, and exits with the parent.
+// The entry point of the fault proxy's process. It exposes `ProxyCore` to its parent over RPC, and exits with the
+// parent.
 import { readFileSync, writeFileSync } from "node:fs";
 import { getPriority, setPriority } from "node:os";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
@@ -9,8 +10,8 @@ import { ProxyCore, type ProxyEvents, realTiming } from "./proxy-core.ts";
 const usualPriority = getPriority();
 const highPriority = -10;
 /**
- * The file that holds the CPU priority of this process's session. Linux divides CPU time among sessions first (`sched_autogroup`), so
- * a process's own priority counts only within its session.
+ * The file that holds the CPU priority of this process's session. Linux divides CPU time among sessions first
+ * (`sched_autogroup`), so a process's own priority counts only within its session.
  */
 const sessionPriorityFile = "/proc/self/autogroup";
 let hasHighSessionPriority = false;
@@ -33,8 +34,8 @@ const core = new ProxyCore(
 const channel = new RpcChannel<ProxyEvents, ProxyCore>(parentProcessRpcPort(), core);
 
 /**
- * Raises the proxy's scheduling priority while a fault is active, if permitted, so that CPU load does not distort delays. It is
- * lowered again afterwards, because waking for every byte reduces throughput.
+ * Raises the proxy's scheduling priority while a fault is active, if permitted, so that CPU load does not distort
+ * delays. It is lowered again afterwards, because waking for every byte reduces throughput.
  */
 function setHighPriority(isWanted: boolean): void {
   const priority = isWanted ? Math.min(usualPriority, highPriority) : usualPriority;
@@ -57,9 +58,13 @@ function ignoreRefusal(change: () => void): void {
   }
 }
 
-/** Whether this process is a session leader. Otherwise the session may be the user's shell's, whose priority must not change. */
+/**
+ * Whether this process is a session leader. Otherwise the session may be the user's shell's, whose priority must not
+ * change.
+ */
 function leadsItsSession(): boolean {
-  // Skip the parenthesized process name, which may contain spaces. The next fields are state, parent, process group and session.
+  // Skip the parenthesized process name, which may contain spaces. The next fields are state, parent, process group and
+  // session.
   const [, , , session] = readFileSync("/proc/self/stat", "utf8").split(") ").at(-1)?.split(" ") ?? [];
   return Number(session) === process.pid;
 }

@@ -10,7 +10,9 @@ import type { NetworkFault } from "./network-fault.ts";
 import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
 
 interface FaultProxyOptions {
-  /** Kills the proxy's process if its parent cannot. Even without a supervisor, the proxy exits when its parent does. */
+  /**
+   * Kills the proxy's process if its parent cannot. Even without a supervisor, the proxy exits when its parent does.
+   */
   supervisor?: Supervisor | undefined;
   /** The seed for all of the proxy's random choices. */
   seed: number;
@@ -33,8 +35,8 @@ export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): 
 }
 
 /**
- * The parent process's handle on the fault proxy. Each method resolves once its change has taken effect, and rejects if the proxy's
- * process has exited. The events are:
+ * The parent process's handle on the fault proxy. Each method resolves once its change has taken effect, and rejects if
+ * the proxy's process has exited. The events are:
  * - `died`: the process exited without a call to `close`.
  * - `connected`: a new connection's source, its address as the server sees it, its node, and its monotonic time.
  * - `replied`: requests and their replies, for nodes that were added with `reportsCommands`.
@@ -97,7 +99,10 @@ export class FaultProxy
     return this.channel.call("holdsRequests", id);
   }
 
-  /** Calls back once Redis has executed the nth command that matches `watch`. Resolves with a function that ends the watch. */
+  /**
+   * Calls back once Redis has executed the nth command that matches `watch`. Resolves with a function that ends the
+   * watch.
+   */
   async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
     this.watches.set(id, onApplied);
     await this.channel.call("setWatch", id, watch);

@@ -11,8 +11,8 @@ export type Direction = "requests" | "replies";
 
 export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts" | "readsCommands">> {
   /**
-   * Called in the proxy once per activated fault, to parse its parameters and create shared state, such as a counter. The returned
-   * function is called once per connection, before that connection's first byte.
+   * Called in the proxy once per activated fault, to parse its parameters and create shared state, such as a counter.
+   * The returned function is called once per connection, before that connection's first byte.
    */
   prepare(parameters: FaultParameters, sides: Sides | undefined): (link: Link) => LinkFault;
   /** Whether the proxy closes its listening ports for the target nodes while the fault is active. */
@@ -33,7 +33,10 @@ export interface Link {
   reset(): void;
   /** Closes both sides in an orderly way. The client gets `lastReply` first. */
   close(lastReply?: Buffer): void;
-  /** Makes the connection half-open: the server's side closes, and the client never receives anything again, even after the fault ends. */
+  /**
+   * Makes the connection half-open: the server's side closes, and the client never receives anything again, even after
+   * the fault ends.
+   */
   silence(): void;
   /** Whether the client has sent anything yet. */
   hasSent(): boolean;
@@ -58,8 +61,8 @@ export interface LinkFault {
 }
 
 /**
- * A traffic shaper: forwards `bytes` to `pass` in order, possibly split or delayed. `dueMs` is a `performance.now()` value, and never
- * decreases.
+ * A traffic shaper: forwards `bytes` to `pass` in order, possibly split or delayed. `dueMs` is a `performance.now()`
+ * value, and never decreases.
  */
 export type Shaper = (bytes: Buffer, dueMs: number, pass: (bytes: Buffer, dueMs: number) => void) => void;
 
@@ -138,16 +141,24 @@ export function textParameter<Text extends string = string>(
   return value === undefined ? fallback : (String(value) as Text);
 }
 
-/** The part of a planned fault that is sent to the proxy. Without `targets` and `sides`, it applies to every connection. */
+/**
+ * The part of a planned fault that is sent to the proxy. Without `targets` and `sides`, it applies to every connection.
+ */
 export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
 
-/** A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the proxy. */
+/**
+ * A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the
+ * proxy.
+ */
 export interface CommandHit {
   source: string;
   atNs: bigint;
 }
 
-/** Limits how many affected commands the history records per fault, because a fault may affect every command of a long run. */
+/**
+ * Limits how many affected commands the history records per fault, because a fault may affect every command of a long
+ * run.
+ */
 const MAX_RECORDED_HITS = 1_000;
 
 /** A fault that is currently active in the proxy. It applies to both existing and future matching connections. */
@@ -182,8 +193,9 @@ export class ActiveFault {
   }
 
   /**
-   * Whether this fault targets a connection. `node:3` matches every connection to that node, and `client:1` every connection of that
-   * client. `client:1-node:3` matches one client's connections to one node, and `node:2-node:1` a replica's link to its primary.
+   * Whether this fault targets a connection. `node:3` matches every connection to that node, and `client:1` every
+   * connection of that client. `client:1-node:3` matches one client's connections to one node, and `node:2-node:1` a
+   * replica's link to its primary.
    */
   appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
     if (this.appliesToAllOf(node)) return true;
@@ -200,9 +212,12 @@ export class ActiveFault {
     return this.targets.length === 0 || this.targets.includes(node);
   }
 
-  /** Applies the fault to a connection, with the probability `toxicity`. Returns undefined if the connection is spared. */
+  /**
+   * Applies the fault to a connection, with the probability `toxicity`. Returns undefined if the connection is spared.
+   */
   attachTo(link: Link): LinkFault | undefined {
-    // Always draw a random number, even at toxicity 1, so that the later random sequence does not depend on the toxicity.
+    // Always draw a random number, even at toxicity 1, so that the later random sequence does not depend on the
+    // toxicity.
     if (link.random() >= this.toxicity) return undefined;
     this.connections++;
     return this.attach(link);

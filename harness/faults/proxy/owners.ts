@@ -1,10 +1,14 @@
-// Identifies which program opened a connection, when several programs share a proxy port. Linux exposes a socket's process in /proc.
+// Identifies which program opened a connection, when several programs share a proxy port. Linux exposes a socket's
+// process in /proc.
 import { readdirSync } from "node:fs";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 
 const VARIABLE = "HOLDFAST_SOURCE";
 
-/** Returns the environment variable that labels a program's process, so that the proxy can identify its connections on a shared port. */
+/**
+ * Returns the environment variable that labels a program's process, so that the proxy can identify its connections on a
+ * shared port.
+ */
 export const sourceEnvironment = (run: string, source: string): Record<string, string> => ({
   [VARIABLE]: `${run} ${source}`,
 });
@@ -18,8 +22,8 @@ interface Ports {
 }
 
 /**
- * Identifies which of a run's programs opened a connection, through /proc. Reading /proc blocks the proxy for milliseconds, and
- * cluster clients open many connections at once. So the data is cached, and reread only on a miss.
+ * Identifies which of a run's programs opened a connection, through /proc. Reading /proc blocks the proxy for
+ * milliseconds, and cluster clients open many connections at once. So the data is cached, and reread only on a miss.
  */
 export class ConnectionOwners {
   private readonly run: string;

@@ -21,15 +21,15 @@ export interface NodeOptions {
   /** The address on which the proxy listens for this node. Defaults to a free port on 127.0.0.1. */
   listen?: ListenAddress;
   /**
-   * Attributes all of this listener's connections to one client. Where clients cannot have separate loopback addresses, a node gets
-   * one listener per client.
+   * Attributes all of this listener's connections to one client. Where clients cannot have separate loopback addresses,
+   * a node gets one listener per client.
    */
   source?: string;
   /** The client name for connections whose source IP address identifies no client. */
   defaultSource?: string;
   /**
-   * The id of the run whose programs share this listener. Connections are then attributed by their owning process, or to `source` if
-   * the system cannot tell. Processes outside the run are refused.
+   * The id of the run whose programs share this listener. Connections are then attributed by their owning process, or
+   * to `source` if the system cannot tell. Processes outside the run are refused.
    */
   sharedIn?: string;
   /** Whether the proxy reports each command on this listener, with its reply, through the `replied` event. */
@@ -51,7 +51,10 @@ export interface Applied {
 /** What the proxy reports to its parent process. */
 export interface ProxyEvents {
   watchedCommand(watchId: string): void;
-  /** Reports a new upstream connection for the client `source`, with the peer address that the server sees, such as `127.0.0.1:50000`. */
+  /**
+   * Reports a new upstream connection for the client `source`, with the peer address that the server sees, such as
+   * `127.0.0.1:50000`.
+   */
   connected(source: string, address: string, node: string, atNs: bigint): void;
   replied(exchange: Exchange): void;
 }
@@ -89,9 +92,9 @@ export function realTiming(errors?: DelayErrors): ProxyTiming {
 }
 
 /**
- * The fault proxy's state: a listener for each node, the open connections, and the active faults. Each accepted client becomes a
- * `Connection`, to which all matching faults are attached. The parent process calls these methods over RPC. Changes are applied
- * between event loop turns, so no data is forwarded while a fault is half set.
+ * The fault proxy's state: a listener for each node, the open connections, and the active faults. Each accepted client
+ * becomes a `Connection`, to which all matching faults are attached. The parent process calls these methods over RPC.
+ * Changes are applied between event loop turns, so no data is forwarded while a fault is half set.
  */
 export class ProxyCore {
   private readonly nodes = new Map<string, ProxiedNode>();
@@ -176,7 +179,10 @@ export class ProxyCore {
     return this.activateFault(new ActiveFault(id, behaviour, fault));
   }
 
-  /** Watches for a fault's trigger command, and emits `watchedCommand` once Redis has executed it. `clearFault` ends the watch. */
+  /**
+   * Watches for a fault's trigger command, and emits `watchedCommand` once Redis has executed it. `clearFault` ends the
+   * watch.
+   */
   async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
     return this.activateFault(
       new ActiveFault(id, commandWatchBehaviour(watch), { targets: watch.targets, parameters: {} }),
@@ -280,8 +286,8 @@ export class ProxyCore {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
     const owner = ofAddress === UNKNOWN_SOURCE ? node.owners?.findSource(ports) : undefined;
-    // Do not reject a process from outside the run if the listener has no fixed `source`. Replicas and sentinels connect to such
-    // listeners too, and lack the environment variable that labels the run's programs.
+    // Do not reject a process from outside the run if the listener has no fixed `source`. Replicas and sentinels
+    // connect to such listeners too, and lack the environment variable that labels the run's programs.
     const ofProcess = owner === FOREIGN_SOURCE && node.source === undefined ? undefined : owner;
     const source =
       ofProcess ?? node.source ?? (ofAddress === UNKNOWN_SOURCE ? node.defaultSource : undefined) ?? ofAddress;

@@ -2,11 +2,11 @@ import { endsOf } from "../../contracts/fault.ts";
 import { isPortFree } from "../../core/ports.ts";
 
 /**
- * Returns the loopback address by which the proxy recognizes a client, node or sentinel. Each process binds its outgoing connections
- * to its own address, with `localAddress` in clients and `bind-source-addr` in redis-server.
+ * Returns the loopback address by which the proxy recognizes a client, node or sentinel. Each process binds its
+ * outgoing connections to its own address, with `localAddress` in clients and `bind-source-addr` in redis-server.
  *
- * `client:1` is 127.0.1.1, `node:1` (as a replica) is 127.0.2.1, and `sentinel:1` is 127.0.3.1. Numbers above 254 carry into the
- * second octet, so `client:255` is 127.1.1.1.
+ * `client:1` is 127.0.1.1, `node:1` (as a replica) is 127.0.2.1, and `sentinel:1` is 127.0.3.1. Numbers above 254 carry
+ * into the second octet, so `client:255` is 127.1.1.1.
  */
 export function sourceAddress(source: string): string {
   const [{ kind, number: index }] = endsOf(source);

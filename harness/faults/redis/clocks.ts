@@ -61,9 +61,9 @@ const redisFaketime = redisFault({
 });
 
 /**
- * Sets a server's clock through libfaketime, and verifies it with TIME, because a server without libfaketime ignores the change. Each
- * retry corrects the measured error. Errors arise because a fast clock multiplies libfaketime's startup delay, and because a busy
- * server may reply with a stale time.
+ * Sets a server's clock through libfaketime, and verifies it with TIME, because a server without libfaketime ignores
+ * the change. Each retry corrects the measured error. Errors arise because a fast clock multiplies libfaketime's
+ * startup delay, and because a busy server may reply with a stale time.
  */
 async function setClock(server: RedisServer, offsetMs: number, speed: number): Promise<void> {
   const { name, folder, admin } = server;
@@ -71,10 +71,12 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
   let correctionMs = 0;
   for (let triesLeft = TRIES; ; triesLeft--) {
     const setAtMs = performance.now();
-    // libfaketime scales all time since the process started. This offset cancels the scaling of the time that has already passed.
+    // libfaketime scales all time since the process started. This offset cancels the scaling of the time that has
+    // already passed.
     const startMs = speed === 1 ? 0 : -ageMs(server) * (speed - 1);
     const seconds = (offsetMs + startMs + correctionMs) / 1_000;
-    // Write and rename, so that libfaketime never reads a partial file. Always include the speed, or the previous one would persist.
+    // Write and rename, so that libfaketime never reads a partial file. Always include the speed, or the previous one
+    // would persist.
     writeFileSync(`${file}.new`, `${seconds < 0 ? "" : "+"}${seconds.toFixed(3)}s x${speed}\n`);
     renameSync(`${file}.new`, file);
     const actualMs = await offsetOf(admin);
@@ -92,7 +94,8 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
 const TRIES = 5;
 
 /**
- * The allowed error of a server's faked clock, in ms. It is large because the server reads its clock at an unknown moment during TIME.
+ * The allowed error of a server's faked clock, in ms. It is large because the server reads its clock at an unknown
+ * moment during TIME.
  */
 const TOLERANCE_MS = 900;
 
@@ -102,7 +105,10 @@ async function offsetOf(admin: RedisServer["admin"]): Promise<number> {
   return Number(seconds) * 1_000 + Number(micros) / 1_000 - (askedMs + Date.now()) / 2;
 }
 
-/** Returns the time since a server's process started, in ms. The kernel reports it in hundredths of a second: see proc(5). */
+/**
+ * Returns the time since a server's process started, in ms. The kernel reports it in hundredths of a second: see
+ * proc(5).
+ */
 function ageMs({ pid }: RedisServer): number {
   const [uptime] = readFileSync("/proc/uptime", "utf8").split(" ");
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8")

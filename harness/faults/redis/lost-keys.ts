@@ -4,8 +4,8 @@ import { adminsOf, CONFIG, changeConfig, redisFault, whileWritable } from "./ser
 // Faults by which a running server loses keys or scripts.
 
 /**
- * Runs FLUSHALL, as an operator might on the wrong server. A primary replicates the command. On a replica, the fault deletes only that
- * replica's keys, so that it diverges from its primary.
+ * Runs FLUSHALL, as an operator might on the wrong server. A primary replicates the command. On a replica, the fault
+ * deletes only that replica's keys, so that it diverges from its primary.
  */
 const redisFlush = redisFault({
   name: "redis-flush",
@@ -37,7 +37,10 @@ const redisScriptFlush = redisFault({
   },
 });
 
-/** Lowers Redis's memory limit so that it evicts keys. A `volatile-*` policy evicts keys that have a TTL, which includes lock keys. */
+/**
+ * Lowers Redis's memory limit so that it evicts keys. A `volatile-*` policy evicts keys that have a TTL, which includes
+ * lock keys.
+ */
 const redisEviction = redisFault({
   name: "redis-eviction",
   aliases: ["eviction"],
@@ -61,7 +64,8 @@ const redisEviction = redisFault({
     const admins = adminsOf(system, fault);
     const policy = String(fault.parameters.policy);
     const injectedAtNs = nowNs();
-    // Set the eviction policy before the memory limit. Under the old policy, the limit could make the server refuse writes.
+    // Set the eviction policy before the memory limit. Under the old policy, the limit could make the server refuse
+    // writes.
     const restore = await changeConfig(admins, { "maxmemory-policy": policy, maxmemory: "1" });
     // Send a write, which triggers the eviction. Ignore the error that Redis returns if it has nothing to evict.
     await Promise.all(admins.map((admin) => admin.set("holdfast:eviction", "1", "PX", 1).catch(() => {})));

@@ -51,8 +51,8 @@ const redisMisconf = redisFault({
   async inject(system, fault) {
     const servers = ownServers(system, fault);
     const admins = servers.map(({ admin }) => admin);
-    // List the replicas' setting first. `changeConfig` then applies it first and restores it last, so that no replica exits because of
-    // a disk error during the fault.
+    // List the replicas' setting first. `changeConfig` then applies it first and restores it last, so that no replica
+    // exits because of a disk error during the fault.
     const restore = await changeConfig(admins, {
       ...replicasIgnoreDiskErrors(servers),
       "stop-writes-on-bgsave-error": "yes",
@@ -72,8 +72,8 @@ const redisMisconf = redisFault({
 });
 
 /**
- * Makes snapshots fail, by creating a directory at the RDB file's path, onto which Redis cannot rename its temporary file. Deleting
- * the data directory instead could not be undone for a running server.
+ * Makes snapshots fail, by creating a directory at the RDB file's path, onto which Redis cannot rename its temporary
+ * file. Deleting the data directory instead could not be undone for a running server.
  */
 async function blockSnapshots({ admin, folder }: RedisServer): Promise<{ unblock(): void }> {
   const snapshot = join(folder, await readDirective(admin, "dbfilename"));
@@ -118,7 +118,8 @@ const redisDiskFull = redisFault({
     await Promise.all(servers.map(startPersistence));
     const admins = servers.map(({ admin }) => admin);
     const restore = await changeConfig(admins, replicasIgnoreDiskErrors(servers));
-    // One filler file is enough, because a run's servers share a disk. Servers without an append-only file are unaffected.
+    // One filler file is enough, because a run's servers share a disk. Servers without an append-only file are
+    // unaffected.
     const filler = join(servers[0]?.folder ?? "", "..", `filler-${fault.id}`);
     fillDisk(filler);
     await Promise.all(servers.map((server) => whileWritable(server.admin, () => untilWrites(server, "refused"))));
@@ -152,8 +153,8 @@ const PROBE = "holdfast:disk-full";
 const WRITES_LIMIT_MS = 20_000;
 
 /**
- * Repeats a probe write until the server accepts or refuses it, as wanted. On a full disk, a few writes may still fit into the file's
- * last block.
+ * Repeats a probe write until the server accepts or refuses it, as wanted. On a full disk, a few writes may still fit
+ * into the file's last block.
  */
 async function untilWrites({ name, admin }: RedisServer, wanted: "accepted" | "refused"): Promise<void> {
   const deadline = performance.now() + WRITES_LIMIT_MS;
@@ -190,7 +191,10 @@ const redisReadOnly = redisFault({
   },
 });
 
-/** Lowers Redis's `maxclients` below the current number of clients. Open connections stay open, and new ones get an error. */
+/**
+ * Lowers Redis's `maxclients` below the current number of clients. Open connections stay open, and new ones get an
+ * error.
+ */
 const redisMaxclients = redisFault({
   name: "redis-maxclients",
   aliases: ["maxclients"],

@@ -7,8 +7,8 @@ const KEYS_AT_ONCE = 100;
 const MIGRATE_TIMEOUT_MS = 30_000;
 
 /**
- * Migrates hash slots by the procedure that Redis documents for CLUSTER SETSLOT. Only slots with keys move, because no client would
- * notice the others.
+ * Migrates hash slots by the procedure that Redis documents for CLUSTER SETSLOT. Only slots with keys move, because no
+ * client would notice the others.
  */
 export const redisReshard = redisFault({
   name: "redis-reshard",
@@ -26,7 +26,8 @@ export const redisReshard = redisFault({
   lasts: false,
   needsOwnServer: "always",
   onlyByName: true,
-  // Declare that this fault can lose keys. The lock checks track each key on a single server, so a migrated key looks lost to them.
+  // Declare that this fault can lose keys. The lock checks track each key on a single server, so a migrated key looks
+  // lost to them.
   effects: () => ({ takesKeys: "failover" }),
   style: { colour: "redis", pattern: "solid" },
   async inject(system, fault) {

@@ -50,7 +50,8 @@ const redisKill = redisFault({
   style: { colour: "redis", pattern: "solid" },
   async inject(system, fault) {
     const servers = ownServers(system, fault);
-    // Turn on the append-only file first. Data that Redis has written there survives SIGKILL: redis.io, "Redis persistence".
+    // Turn on the append-only file first. Data that Redis has written there survives SIGKILL: redis.io, "Redis
+    // persistence".
     if (keepsData(fault)) await Promise.all(servers.map(startPersistence));
     const injectedAtNs = nowNs();
     await Promise.all(servers.map((server) => server.kill()));
@@ -78,8 +79,9 @@ const redisRestart = redisFault({
 });
 
 /**
- * Simulates a power loss, in which the server loses its latest writes. A kill alone loses nothing, because the operating system has
- * buffered the data. So the fault also truncates the append-only file to its length before those writes.
+ * Simulates a power loss, in which the server loses its latest writes. A kill alone loses nothing, because the
+ * operating system has buffered the data. So the fault also truncates the append-only file to its length before those
+ * writes.
  */
 const redisPowerLoss = redisFault({
   name: "redis-power-loss",
@@ -110,7 +112,10 @@ const redisPowerLoss = redisFault({
   },
 });
 
-/** Returns the newest append-only file and its current length. Redis writes whole commands, so that length is a command boundary. */
+/**
+ * Returns the newest append-only file and its current length. Redis writes whole commands, so that length is a command
+ * boundary.
+ */
 function appendOnlyFile({ name, folder }: RedisServer): { path: string; bytes: number } {
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => /(\.incr\.aof|^appendonly\.aof)$/.test(file))
@@ -136,8 +141,8 @@ const MARGIN = 2;
 const LOADING_LIMIT_MS = 10_000;
 
 /**
- * Restarts a Redis server and slows down the loading of its data, during which it rejects commands with -LOADING. The fault adds
- * filler keys, and sets `key-load-delay`, a directive meant for Redis's own tests.
+ * Restarts a Redis server and slows down the loading of its data, during which it rejects commands with -LOADING. The
+ * fault adds filler keys, and sets `key-load-delay`, a directive meant for Redis's own tests.
  */
 const redisLoading = redisFault({
   name: "redis-loading",
@@ -152,7 +157,8 @@ const redisLoading = redisFault({
   async inject(system, fault) {
     const forMs = fault.forMs ?? 1_000;
     const servers = ownServers(system, fault);
-    // Fail early if a server lacks this directive, as before Redis 7.0, because restarting it with an unknown directive would fail.
+    // Fail early if a server lacks this directive, as before Redis 7.0, because restarting it with an unknown directive
+    // would fail.
     await Promise.all(servers.map(({ admin }) => readDirective(admin, ANSWERS_WHILE_LOADING)));
     const keys = Math.max(MIN_KEYS, Math.ceil(forMs / 20));
     await Promise.all(servers.map((server) => addFiller(server, keys)));
@@ -216,9 +222,9 @@ async function untilLoading({ name, host, port, admin }: RedisServer): Promise<R
 }
 
 /**
- * A failover that loses writes. It silently cuts the replication link, and kills the primary a moment later. A replica that lacks the
- * last writes is then promoted, by the sentinels or else by this fault, which also redirects the clients. Pausing the replica instead
- * would lose nothing, because the writes would wait in its socket.
+ * A failover that loses writes. It silently cuts the replication link, and kills the primary a moment later. A replica
+ * that lacks the last writes is then promoted, by the sentinels or else by this fault, which also redirects the
+ * clients. Pausing the replica instead would lose nothing, because the writes would wait in its socket.
  */
 export const redisFailover = redisFault({
   name: "redis-failover",

@@ -6,10 +6,16 @@ import { isVersionAtLeast } from "../../redis/find-system.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 
-/** The topologies for faults that cannot run on Redis Cluster, because they write keys in arbitrary slots or change a node's role. */
+/**
+ * The topologies for faults that cannot run on Redis Cluster, because they write keys in arbitrary slots or change a
+ * node's role.
+ */
 export const WITHOUT_CLUSTER: readonly TopologyName[] = ["single", "replicated", "sentinel", "redlock", "external"];
 
-/** A harmless command that tests whether a server allows CONFIG. Faults that call `changeConfig` use it as their `needsCommand`. */
+/**
+ * A harmless command that tests whether a server allows CONFIG. Faults that call `changeConfig` use it as their
+ * `needsCommand`.
+ */
 export const CONFIG = ["CONFIG", "GET", "maxmemory"] as const;
 
 /** Defines a Redis server fault, filling in the defaults that all such faults share. */
@@ -113,8 +119,8 @@ export async function restartFromDisk(server: RedisServer): Promise<void> {
 }
 
 /**
- * Returns the directive that keeps replicas running during a disk error. By default, a Redis 7.0 replica exits if it cannot write a
- * replicated command to disk.
+ * Returns the directive that keeps replicas running during a disk error. By default, a Redis 7.0 replica exits if it
+ * cannot write a replicated command to disk.
  */
 export function replicasIgnoreDiskErrors(servers: readonly RedisServer[]): Record<string, string> {
   const isKnown = servers.every(({ version }) => isVersionAtLeast(version, "7.0.0"));

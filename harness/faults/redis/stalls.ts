@@ -3,7 +3,10 @@ import { adminsOf, CONFIG, changeConfig, redisFault } from "./servers.ts";
 
 // Faults that make a server slow or unresponsive for a while. Its keys are kept, and their TTLs keep counting down.
 
-/** Suspends the server's process, so that its clients wait. Keys that expire meanwhile are gone when the process resumes. */
+/**
+ * Suspends the server's process, so that its clients wait. Keys that expire meanwhile are gone when the process
+ * resumes.
+ */
 export const redisPause = redisFault({
   name: "redis-pause",
   summary: "The server process is stopped (SIGSTOP) and resumes later; TTLs keep running meanwhile",
@@ -24,15 +27,17 @@ export const redisPause = redisFault({
   },
 });
 
-/** The duration of each short CLIENT PAUSE ALL, in ms. The fault `redis-client-pause` chains these to make a long pause. */
+/**
+ * The duration of each short CLIENT PAUSE ALL, in ms. The fault `redis-client-pause` chains these to make a long pause.
+ */
 const PAUSE_MS = 250;
 /** The next CLIENT PAUSE is sent this long before the last one ends, ms. */
 const PAUSE_OVERLAP_MS = 50;
 
 /**
- * CLIENT PAUSE. In the mode ALL the server also holds back CLIENT UNPAUSE, so a long pause could not be ended early. This
- * fault therefore sends many short pauses. Waiting commands may get through between two of them. `redis-pause` stops the
- * server without such gaps. Source: redis.io, CLIENT PAUSE.
+ * CLIENT PAUSE. In the mode ALL the server also holds back CLIENT UNPAUSE, so a long pause could not be ended early.
+ * This fault therefore sends many short pauses. Waiting commands may get through between two of them. `redis-pause`
+ * stops the server without such gaps. Source: redis.io, CLIENT PAUSE.
  */
 const redisClientPause = redisFault({
   name: "redis-client-pause",
@@ -71,7 +76,9 @@ const redisClientPause = redisFault({
   },
 });
 
-/** Blocks Redis with DEBUG SLEEP, like one very slow command. All clients wait, and the fault cannot be healed early. */
+/**
+ * Blocks Redis with DEBUG SLEEP, like one very slow command. All clients wait, and the fault cannot be healed early.
+ */
 const redisSleep = redisFault({
   name: "redis-sleep",
   summary: "DEBUG SLEEP: the server is busy with one long command, and every client waits for it to end",
@@ -85,15 +92,16 @@ const redisSleep = redisFault({
     if (forMs === undefined) throw new Error("redis-sleep needs a duration: for=2s");
     const injectedAtNs = nowNs();
     const sleeps = Promise.all(adminsOf(system, fault).map((admin) => admin.call("DEBUG", "SLEEP", forMs / 1000)));
-    // Prevent an unhandled rejection, which would end the process. `heal` awaits the same promise later, and reports its error.
+    // Prevent an unhandled rejection, which would end the process. `heal` awaits the same promise later, and reports
+    // its error.
     sleeps.catch(() => {});
     return { injectedAtNs, heal: () => sleeps };
   },
 });
 
 /**
- * A Lua script that burns ARGV[1] ms of the server's CPU time, and writes nothing. It cannot use TIME, because since Redis 7.2 the
- * clock is frozen while a script runs.
+ * A Lua script that burns ARGV[1] ms of the server's CPU time, and writes nothing. It cannot use TIME, because since
+ * Redis 7.2 the clock is frozen while a script runs.
  */
 const BUSY_LOOP = `
 local function usedMs()
@@ -104,7 +112,9 @@ local untilMs = usedMs() + ARGV[1]
 while usedMs() < untilMs do end
 return 1`;
 
-/** Repeatedly runs a script that blocks Redis for a few milliseconds, like another application that sends slow commands. */
+/**
+ * Repeatedly runs a script that blocks Redis for a few milliseconds, like another application that sends slow commands.
+ */
 const redisSlow = redisFault({
   name: "redis-slow",
   summary: "Another client repeatedly sends slow commands, each of which blocks all other clients",

@@ -36,7 +36,10 @@ interface Proxy extends Omit<ProxyView, "toxics"> {
   toxics: Map<string, Toxic>;
 }
 
-/** The proxies and toxics (faults) behind the Toxiproxy-compatible API, mirrored into the fault proxy. Callers must serialize changes. */
+/**
+ * The proxies and toxics (faults) behind the Toxiproxy-compatible API, mirrored into the fault proxy. Callers must
+ * serialize changes.
+ */
 export class ProxyCollection {
   private readonly proxies = new Map<string, Proxy>();
   private readonly driver: ProxyDriver;

@@ -34,8 +34,9 @@ export interface ProxyServer {
 }
 
 /**
- * Starts a standalone fault proxy that is controlled through Toxiproxy 2's HTTP API. Holdfast's own network faults are available as
- * extra toxic types. Throws `UsageError` for a bad configuration, and `UnavailableError` if it cannot listen.
+ * Starts a standalone fault proxy that is controlled through Toxiproxy 2's HTTP API. Holdfast's own network faults are
+ * available as extra toxic types. Throws `UsageError` for a bad configuration, and `UnavailableError` if it cannot
+ * listen.
  */
 export async function runProxyServer(options: ProxyServerOptions = {}): Promise<ProxyServer> {
   const { supervisor, host = "127.0.0.1", port = 8474, seed = 1, config, anyAddress = false } = options;

@@ -23,13 +23,19 @@ export type Stream = "upstream" | "downstream";
 export type Attributes = Readonly<Record<string, number | string>>;
 
 export interface ToxicType {
-  /** Validates a toxic's attributes and fills in missing ones, from `before` when updating a toxic. Throws `ApiError` 400. */
+  /**
+   * Validates a toxic's attributes and fills in missing ones, from `before` when updating a toxic. Throws `ApiError`
+   * 400.
+   */
   read(given: unknown, before?: Attributes): Attributes;
   /** Translates a toxic into the equivalent network fault. */
   fault(attributes: Attributes, stream: Stream, toxicity: number): { name: string; parameters: FaultParameters };
 }
 
-/** Looks up a toxic type: one of Toxiproxy's own, or a Holdfast network fault, whose parameters become the toxic's attributes. */
+/**
+ * Looks up a toxic type: one of Toxiproxy's own, or a Holdfast network fault, whose parameters become the toxic's
+ * attributes.
+ */
 export function toxicTypeNamed(name: string): ToxicType | undefined {
   const own = toxiproxyTypes[name];
   if (own) return own;
@@ -79,7 +85,10 @@ function numeric<Name extends string>(
 
 const valuesSchema = z.record(z.string(), z.union([z.number(), z.string()]));
 
-/** Exposes a network fault as a toxic type. Attributes are strings with units (`"5ms"`), or numbers in ms, bytes, or bytes per second. */
+/**
+ * Exposes a network fault as a toxic type. Attributes are strings with units (`"5ms"`), or numbers in ms, bytes, or
+ * bytes per second.
+ */
 function faultType({ name: fault, parameters: known }: FaultDescription): ToxicType {
   return {
     read(given, before = {}) {

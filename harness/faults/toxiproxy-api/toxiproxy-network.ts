@@ -23,7 +23,8 @@ interface Toxic {
 }
 
 /**
- * A network fault translated for a Toxiproxy server: the toxics to add to some nodes' proxies, or whether to disable those proxies.
+ * A network fault translated for a Toxiproxy server: the toxics to add to some nodes' proxies, or whether to disable
+ * those proxies.
  */
 interface Translation {
   nodes: readonly string[];
@@ -33,9 +34,9 @@ interface Translation {
 }
 
 /**
- * Injects network faults through an external Toxiproxy server instead of the built-in proxy. It supports only whole nodes and whole
- * milliseconds, and no command faults, which `refuseIfUnable` checks before the run. Throws `UnavailableError` if the server does not
- * answer.
+ * Injects network faults through an external Toxiproxy server instead of the built-in proxy. It supports only whole
+ * nodes and whole milliseconds, and no command faults, which `refuseIfUnable` checks before the run. Throws
+ * `UnavailableError` if the server does not answer.
  */
 export class ToxiproxyNetwork implements FaultNetwork {
   private readonly options: ToxiproxyOptions;
@@ -218,7 +219,10 @@ function cutOff(parameters: FaultParameters, name: string): ReturnType<Translate
   return { toxics: toxicsIn(parameters, "timeout", { timeout: 0 }) };
 }
 
-/** Builds one Toxiproxy toxic for each direction that a fault's `direction` parameter selects: requests, replies or both. */
+/**
+ * Builds one Toxiproxy toxic for each direction that a fault's `direction` parameter selects: requests, replies or
+ * both.
+ */
 function toxicsIn(parameters: FaultParameters, type: string, attributes: Record<string, number>): Toxic[] {
   const { requests, replies } = inDirections(parameters, () => ({ type, attributes }));
   const toxics: Toxic[] = [];

@@ -21,10 +21,10 @@ const REST_BIT = FIELDS.length;
 const ABSOLUTE_BIT = REST_BIT + 1;
 
 /**
- * Writes a history in about a tenth of its size. `HFB1`, then, compressed by gzip: the header as JSON (empty without one), the
- * number of events, and the events. Each event begins with bits that say which fields it has. The fields follow in the
- * order of FIELDS: times as the difference from the event before, other numbers as varints or doubles, strings by their
- * number in a table that grows with each new string, and all else as JSON.
+ * Writes a history in about a tenth of its size. `HFB1`, then, compressed by gzip: the header as JSON (empty without
+ * one), the number of events, and the events. Each event begins with bits that say which fields it has. The fields
+ * follow in the order of FIELDS: times as the difference from the event before, other numbers as varints or doubles,
+ * strings by their number in a table that grows with each new string, and all else as JSON.
  */
 export function encodeHistory({ header, events }: WholeHistory): Uint8Array {
   const out = new Writer();
@@ -88,7 +88,9 @@ export function decodeHistory(bytes: Uint8Array, source: string): WholeHistory {
   }
 }
 
-/** True if the binary format has a compact encoding for this event field and value. Other values are written as JSON. */
+/**
+ * True if the binary format has a compact encoding for this event field and value. Other values are written as JSON.
+ */
 function fits(name: string, value: unknown): boolean {
   if (!KNOWN.has(name)) return false;
   if (name === "atNs" || (INTEGERS as readonly string[]).includes(name)) return Number.isSafeInteger(value);

@@ -53,9 +53,9 @@ export const jsonExportFormat: ExportFormat = {
 const FUNCTIONS: ReadonlySet<string> = new Set(["acquire", "extend", "release"]);
 
 /**
- * Exports the lock operations as a Jepsen history in EDN, for Knossos and similar checkers. Each job execution is a Jepsen process,
- * and a call that never returned stays open. Each round of each lock is a separate history: filter by `:arm` (the lock's name) and
- * `:round` before checking.
+ * Exports the lock operations as a Jepsen history in EDN, for Knossos and similar checkers. Each job execution is a
+ * Jepsen process, and a call that never returned stays open. Each round of each lock is a separate history: filter by
+ * `:arm` (the lock's name) and `:round` before checking.
  */
 export const jepsenExportFormat: ExportFormat = {
   name: "jepsen",
@@ -74,7 +74,10 @@ export const jepsenExportFormat: ExportFormat = {
   },
 };
 
-/** Identifies an event's Jepsen process. Events of `--rate max` have no execution id, but each acquire uses a unique key. */
+/**
+ * Identifies an event's Jepsen process. Events of `--rate max` have no execution id, but each acquire uses a unique
+ * key.
+ */
 const actor = ({ execution, key }: HistoryEvent) => execution ?? key;
 
 const isOperation = (event: HistoryEvent) => FUNCTIONS.has(event.op) && actor(event) !== undefined;

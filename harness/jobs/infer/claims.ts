@@ -16,7 +16,10 @@ export class StatementProfiler {
   readonly writes: SentStatement[] = [];
 
   private readonly kinds = new Set<string>();
-  /** The SQL statements that workers sent before any job existed. Those that matched no row are queue polls, and the others are housekeeping. */
+  /**
+   * The SQL statements that workers sent before any job existed. Those that matched no row are queue polls, and the
+   * others are housekeeping.
+   */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
@@ -38,7 +41,10 @@ export class StatementProfiler {
     return this.kinds.has(kind);
   }
 
-  /** Guesses which SQL statements dequeue jobs, for use when no row contains a job id: the polling queries that found nothing until jobs were submitted. */
+  /**
+   * Guesses which SQL statements dequeue jobs, for use when no row contains a job id: the polling queries that found
+   * nothing until jobs were submitted.
+   */
   guessTakes(): ReadonlyMap<string, boolean> {
     return this.answeredPolls;
   }

@@ -1,4 +1,7 @@
-/** Something that Holdfast inferred about the program but cannot prove, such as "this key is a lock". The report lists it if the verdict depends on it. */
+/**
+ * Something that Holdfast inferred about the program but cannot prove, such as "this key is a lock". The report lists
+ * it if the verdict depends on it.
+ */
 export interface Guess {
   /** The guess's name in `--assume`, such as `job-lock=lock:*`. */
   name: string;
@@ -7,7 +10,10 @@ export interface Guess {
   evidence: string;
 }
 
-/** The inferences about the program that users can override with `--assume`. Names that end in `=` are followed by a Redis key or key pattern. */
+/**
+ * The inferences about the program that users can override with `--assume`. Names that end in `=` are followed by a
+ * Redis key or key pattern.
+ */
 export const OVERRIDABLE_ASSUMPTION_NAMES = [
   "job-names",
   "job-lock=",

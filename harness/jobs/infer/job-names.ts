@@ -16,15 +16,22 @@ export interface JobIdFormat {
 /** Matches observed side effects, such as log lines, to the submitted jobs that caused them. */
 export interface EffectToJobMatcher {
   isByName: boolean;
-  /** Finds the submitted jobs whose id appears in a side effect. For example, a request to `/letters/7` matches job 7. */
+  /**
+   * Finds the submitted jobs whose id appears in a side effect. For example, a request to `/letters/7` matches job 7.
+   */
   findJobs(effect: string): string[];
   /** Whether the id captured from a side effect cannot belong to any job, as when the program logs "sent undefined". */
   isStray(effect: string): boolean;
-  /** An assumption to report, if it was unclear whether side effects should be matched to jobs by id or only counted. */
+  /**
+   * An assumption to report, if it was unclear whether side effects should be matched to jobs by id or only counted.
+   */
   guess?: Guess | undefined;
 }
 
-/** The fault-free run calls the producer a second time, only to see whether it adds new jobs. This drops the events from that second call on. */
+/**
+ * The fault-free run calls the producer a second time, only to see whether it adds new jobs. This drops the events from
+ * that second call on.
+ */
 export function firstBatchEvents(events: readonly AppEvent[]): readonly AppEvent[] {
   const againNs = listMarks(events, "again")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return events.filter(({ atNs, outcome }) => atNs < againNs || outcome === "copies-ended");
@@ -41,7 +48,10 @@ const isMajority = (part: readonly unknown[], all: readonly unknown[]): boolean 
 const listJobIdTemplates = ({ work }: AppPlan): string[] =>
   JSON.stringify(work).match(/[\p{L}\p{N}_-]*\{id\}[\p{L}\p{N}_-]*/gu) ?? [];
 
-/** Returns a function that finds the submitted jobs that a side effect mentions: by job number, by a templated id such as `order-7`, or by UUID. */
+/**
+ * Returns a function that finds the submitted jobs that a side effect mentions: by job number, by a templated id such
+ * as `order-7`, or by UUID.
+ */
 function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): EffectToJobMatcher["findJobs"] {
   const templates = ["{id}", ...listJobIdTemplates(plan)];
   const jobs = new Map<string, string>();
@@ -72,8 +82,8 @@ export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): Job
 }
 
 /**
- * Chooses whether a round's effects are matched to jobs by name or only counted. The baseline normally decides, but its names may have matched
- * by chance, because the program's own counters also start at 1.
+ * Chooses whether a round's effects are matched to jobs by name or only counted. The baseline normally decides, but its
+ * names may have matched by chance, because the program's own counters also start at 1.
  * @param earlier the names of jobs that were done before these events
  */
 export function chooseEffectMatcher(
@@ -91,7 +101,8 @@ export function chooseEffectMatcher(
   const unknown = names.filter((name) => findJobs(name).length !== 1 && !earlier.has(name));
   const makeGuess = (isAssumed: boolean, evidence: string) => ({ name: "job-names", isAssumed, evidence });
   if (!areOffered) {
-    // If only some side effects contain a submitted job's number, those matches may be accidental, so report the decision as an assumption.
+    // If only some side effects contain a submitted job's number, those matches may be accidental, so report the
+    // decision as an assumption.
     const isMixed = !batch && unknown.length > 0 && names.some((name) => findJobs(name).length === 1);
     const evidence = `The effect "${unknown[0]}" does not match any job's name, so effects were counted instead of matched by name.`;
     return { isByName: false, findJobs, isStray, ...(isMixed && { guess: makeGuess(false, evidence) }) };
@@ -113,12 +124,16 @@ export function chooseEffectMatcher(
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
   }
   const evidence = `Without faults, every effect named its job. So the unmatched effect "${unknown[0]}" was not counted for any job.`;
-  // Report a side effect as matching no job only if the submitted job ids are known. They are not known on a batch producer's first run.
+  // Report a side effect as matching no job only if the submitted job ids are known. They are not known on a batch
+  // producer's first run.
   const hasOffers = batch !== undefined || events.some(({ op, job }) => op === "arrive" && job !== undefined);
   return { isByName: true, findJobs, isStray, guess: hasOffers && unknown[0] ? makeGuess(true, evidence) : undefined };
 }
 
-/** Whether a number in a side effect could be the program's own row id instead of our job number. Retries can push such ids ahead of the job numbers. */
+/**
+ * Whether a number in a side effect could be the program's own row id instead of our job number. Retries can push such
+ * ids ahead of the job numbers.
+ */
 function mayBeAutoIncrementId(name: string, events: readonly AppEvent[]): boolean {
   const lastJob = Number(events.findLast(({ op }) => op === "arrive")?.job);
   return wordsOf(name).some((word) => /^[1-9]\d*$/.test(word) && Number(word) <= 2 * lastJob + 10);

@@ -1,4 +1,5 @@
-// Matches SQL statements to jobs. A row contains many numbers, so the job id column is found by comparing rows with the ids in the jobs' side effects.
+// Matches SQL statements to jobs. A row contains many numbers, so the job id column is found by comparing rows with the
+// ids in the jobs' side effects.
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import { type SentStatement, tablesOf } from "../record/statements.ts";
@@ -17,12 +18,18 @@ interface FetchedRow {
   row: readonly string[];
 }
 
-/** A queue row that a worker fetched, with its job's id and the unique cell values (`ids`), such as its primary key, by which later statements may refer to it. */
+/**
+ * A queue row that a worker fetched, with its job's id and the unique cell values (`ids`), such as its primary key, by
+ * which later statements may refer to it.
+ */
 type FetchedJobRow = FetchedRow & { job: string; ids: string[] };
 
 export const listTextAndItsWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
 
-/** Finds the table rows that hold each job. `effects` maps each job's id, as it appears in SQL, to the job's side effect. */
+/**
+ * Finds the table rows that hold each job. `effects` maps each job's id, as it appears in SQL, to the job's side
+ * effect.
+ */
 export function findJobRows(statements: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): JobRows {
   const kinds = [...Map.groupBy(statements, kindOf).values()];
   const sent = new Map(kinds.flatMap(listParameterWords));
@@ -38,11 +45,13 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
         const ofTable = own.filter((fetch) =>
           tablesOf(fetch.statement).some((one) => tablesOf(statement).includes(one)),
         );
-        // Match statements on the queue's table by row id, and others by job number. In that table, one job's number may equal another job's row id.
+        // Match statements on the queue's table by row id, and others by job number. In that table, one job's number
+        // may equal another job's row id.
         if (ofTable.length === 0) return sends(statement, job);
         return ofTable.some(({ ids }) => ids.some((id) => sends(statement, id)));
       }
-      // Compare statements by the identity of their `commands` array. A COMMIT holds copies of its transaction's statements, and only that array is shared.
+      // Compare statements by the identity of their `commands` array. A COMMIT holds copies of its transaction's
+      // statements, and only that array is shared.
       const getting = new Set(own.map(({ statement }) => statement.commands));
       const naming = new Set(statements.filter(isNamedIn).map(({ commands }) => commands));
       return statements.flatMap((statement) => {
@@ -54,7 +63,10 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
   };
 }
 
-/** Lists the words in each statement's values. Values that all the statements share, such as a LIMIT, are skipped, because they cannot identify a job. */
+/**
+ * Lists the words in each statement's values. Values that all the statements share, such as a LIMIT, are skipped,
+ * because they cannot identify a job.
+ */
 function listParameterWords(same: readonly SentStatement[]): [SentStatement, Set<string>][] {
   const values = same.map(({ commands }) => commands.flatMap((command) => command.values));
   const isConstant = values[0]!.map((value, at) => same.length > 1 && values.every((other) => other[at] === value));
@@ -64,7 +76,10 @@ function listParameterWords(same: readonly SentStatement[]): [SentStatement, Set
   ]);
 }
 
-/** Lists a row's cells and the words in them as candidates for the job id. Each is labelled by its column and preceding word, such as a JSON key. */
+/**
+ * Lists a row's cells and the words in them as candidates for the job id. Each is labelled by its column and preceding
+ * word, such as a JSON key.
+ */
 const listWordPositions = ({ row }: FetchedRow): { place: string; word: string }[] =>
   row.flatMap((cell, column) => {
     const words = wordsOf(cell);
@@ -72,7 +87,10 @@ const listWordPositions = ({ row }: FetchedRow): { place: string; word: string }
     return [{ place: `${column}`, word: cell }, ...(words.length > 1 ? inner : [])];
   });
 
-/** Labels each fetched row with its job id. The id column is the one whose values best match the ids in later side effects. */
+/**
+ * Labels each fetched row with its job id. The id column is the one whose values best match the ids in later side
+ * effects.
+ */
 function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): FetchedJobRow[] {
   const fetches = same.flatMap((statement) => statement.rows.map((row) => ({ statement, row })));
   const hits = fetches.flatMap((fetch) =>
@@ -81,7 +99,8 @@ function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<st
       return effect && effect.atNs > fetch.statement.atNs && [0, fetch.statement.worker].includes(effect.worker);
     }),
   );
-  // Choose the column whose values match the most job ids. On a tie, prefer the later column, because a serial primary key usually comes first and may match by chance.
+  // Choose the column whose values match the most job ids. On a tie, prefer the later column, because a serial primary
+  // key usually comes first and may match by chance.
   const [best] = [...Map.groupBy(hits, ({ place }) => place)]
     .map(([place, all]) => ({ place, jobs: new Set(all.map(({ word }) => word)).size }))
     .sort((a, b) => b.jobs - a.jobs || Number.parseInt(b.place, 10) - Number.parseInt(a.place, 10));

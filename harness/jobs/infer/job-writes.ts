@@ -4,7 +4,10 @@ import { isStatement } from "../record/statements.ts";
 
 export interface JobWrite {
   kind: string;
-  /** If a job sends this kind of write several times, the argument words that identify this one, such as the state `render`. */
+  /**
+   * If a job sends this kind of write several times, the argument words that identify this one, such as the state
+   * `render`.
+   */
   stage: readonly string[];
   /** The write's name in reports. It omits the argument words, which may be secret. */
   name: string;
@@ -13,7 +16,10 @@ export interface JobWrite {
 
 const MAX_SCANNED_CHARACTERS = 1_000;
 
-/** Lists a request's argument words that may name a job state. Words with digits are dropped, because ids and timestamps do not recur. */
+/**
+ * Lists a request's argument words that may name a job state. Words with digits are dropped, because ids and timestamps
+ * do not recur.
+ */
 function listArgumentWords(request: Request): string[] {
   const commands = [request, ...(isStatement(request) ? request.parts : [])].flatMap((one) => one.commands);
   const words = commands.flatMap(({ values }) => wordsOf(values.join(" ").slice(0, MAX_SCANNED_CHARACTERS)));

@@ -1,4 +1,5 @@
-// Detects attempts to release a lock after its lease has expired. They change nothing in Redis, so tracking key changes alone would miss them.
+// Detects attempts to release a lock after its lease has expired. They change nothing in Redis, so tracking key changes
+// alone would miss them.
 import type { CommandDetail } from "../../contracts/history.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
@@ -16,11 +17,16 @@ interface Lease {
   /** The Lua script that acquired the lease. Another call of the same script is a new acquire, not a release. */
   script: string | undefined;
   wasRead?: boolean;
-  /** Whether the holder has sent a command on the key since it acquired the lease. That command may have been a renewal. */
+  /**
+   * Whether the holder has sent a command on the key since it acquired the lease. That command may have been a renewal.
+   */
   wasAccessed?: boolean;
 }
 
-/** The limit on tracked keys. The oldest are evicted, because keys that are meant to expire are never released and would pile up. */
+/**
+ * The limit on tracked keys. The oldest are evicted, because keys that are meant to expire are never released and would
+ * pile up.
+ */
 const MAX_TRACKED_KEYS = 10_000;
 const MAX_LEASES_PER_KEY = 100;
 
@@ -31,14 +37,20 @@ export class LateReleaseDetector {
   /** Each key's unreleased leases, oldest first. */
   private readonly open = new Map<string, Lease[]>();
   private readonly deletingScripts = new Set<string>();
-  /** The key patterns of locks that workers poll to see whether they are free. A GET of such a key does not indicate a release. */
+  /**
+   * The key patterns of locks that workers poll to see whether they are free. A GET of such a key does not indicate a
+   * release.
+   */
   private readonly polled = new Set<string>();
   /** The hash or name of the Lua script that Redis is currently executing, if any. */
   private script: string | undefined;
   /** The client that sent the current command, or that called the currently running script. */
   private client = "";
 
-  /** Detects whether a Redis command tries to release an expired lock. Call it for every command in order; `step` is the lock change that it made. */
+  /**
+   * Detects whether a Redis command tries to release an expired lock. Call it for every command in order; `step` is the
+   * lock change that it made.
+   */
   read(command: CommandDetail, step: LockStep | undefined): LockStep | undefined {
     const { physicalKey: key, worker = 0, db, serverMs, client } = command;
     if (client !== "lua") this.noteRequest(command);
@@ -51,7 +63,8 @@ export class LateReleaseDetector {
     if (!leases) return undefined;
     // A key that is incremented is a counter, not a lock.
     if (keyChangeOf(command).kind === "count") this.open.delete(id);
-    // A delete is not a late release if the worker has acquired the lock again in the meantime, because it then releases that new lock.
+    // A delete is not a late release if the worker has acquired the lock again in the meantime, because it then
+    // releases that new lock.
     if (worker === 0 || client === "lua" || step?.holder === worker) return undefined;
 
     const ended = own.filter((one) => one.endMs < serverMs);
@@ -62,14 +75,18 @@ export class LateReleaseDetector {
       return { step: "too late", key, token, worker, holder, wasAccessed, checked: command.args.includes(token) };
     }
     if (step?.step !== "granted") for (const one of own) one.wasAccessed = true;
-    // Treat a GET after the expiry as a release attempt. A client that releases with GET and DEL sends no DEL once its token is gone.
+    // Treat a GET after the expiry as a release attempt. A client that releases with GET and DEL sends no DEL once its
+    // token is gone.
     const last = ended.at(-1);
     if (!isLockRead || !last || !isRandomToken(last.token)) return undefined;
     const checked = last === own.at(-1) && !this.polled.has(keyPattern(key));
     return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
   }
 
-  /** Records a GET of a lock's key. Releasing with GET and then DEL reads the key once per acquisition, so any further GET means that workers poll the lock. */
+  /**
+   * Records a GET of a lock's key. Releasing with GET and then DEL reads the key once per acquisition, so any further
+   * GET means that workers poll the lock.
+   */
   private noteLockRead(key: string, own: Lease | undefined): void {
     if (own && !own.wasRead) own.wasRead = true;
     else this.polled.add(keyPattern(key));
@@ -92,7 +109,8 @@ export class LateReleaseDetector {
     if (step === "released" && this.script) this.deletingScripts.add(this.script);
     if (step === "extended" && leases.length > 0) leases.at(-1)!.endMs = endMs;
     if (step === "granted") {
-      // If the worker reuses a token, forget its earlier acquisitions with that token, because a later release could not be attributed to one of them.
+      // If the worker reuses a token, forget its earlier acquisitions with that token, because a later release could
+      // not be attributed to one of them.
       const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_PER_KEY);
       this.open.set(id, [...others, { worker, client: this.client, token, endMs, script: this.script }]);
       if (this.open.size > MAX_TRACKED_KEYS) this.open.delete(this.open.keys().next().value!);

@@ -19,9 +19,9 @@ export interface SeenCommand {
 }
 
 /**
- * Returns a function that detects lock operations in a server's command stream. A lock is a key with a TTL that is written only if absent
- * (`SET NX PX`, `SETNX` with `PEXPIRE`, or SET in a script). Replies are not needed, because replaying the commands in order gives each key's
- * state.
+ * Returns a function that detects lock operations in a server's command stream. A lock is a key with a TTL that is
+ * written only if absent (`SET NX PX`, `SETNX` with `PEXPIRE`, or SET in a script). Replies are not needed, because
+ * replaying the commands in order gives each key's state.
  */
 export function createLockOperationDetector(): (command: SeenCommand) => LockStep[] {
   const replay = new KeyspaceReplayer(1);
@@ -37,12 +37,16 @@ export function createLockOperationDetector(): (command: SeenCommand) => LockSte
   };
 }
 
-/** Works out whether a Redis command acquired, extended or released a lock, by applying it to a model of the key and comparing before and after. */
+/**
+ * Works out whether a Redis command acquired, extended or released a lock, by applying it to a model of the key and
+ * comparing before and after.
+ */
 function readLockOperation(replay: KeyspaceReplayer, detail: CommandDetail): LockStep | undefined {
   const { physicalKey: key, worker = 0, serverMs } = detail;
   const change = keyChangeOf(detail);
   const held = replay.findString(detail);
-  // Do not apply writes of ordinary keys to our in-memory model of Redis, because the model would then hold a copy of all the program's data.
+  // Do not apply writes of ordinary keys to our in-memory model of Redis, because the model would then hold a copy of
+  // all the program's data.
   const mayStore = !["read", "none", "delete", "flush"].includes(change.kind);
   if (mayStore && !held && !isAcquireAttempt(change, detail, replay)) return undefined;
 

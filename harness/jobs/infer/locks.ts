@@ -36,9 +36,15 @@ export const splitKey = (key: string): string[] => key.split(/[:/.{}|]+/);
 
 export const hasLockLikeName = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
 
-/** A per-job lock must be acquired for at least this fraction of all completed jobs. The fraction is low, because each job type may have its own lock. */
+/**
+ * A per-job lock must be acquired for at least this fraction of all completed jobs. The fraction is low, because each
+ * job type may have its own lock.
+ */
 const MIN_ACQUIRES_PER_JOB_FOR_JOB_LOCK = 0.2;
-/** A lock counts as a leader-election lock if at least this fraction of all jobs were completed by a worker that was holding it. */
+/**
+ * A lock counts as a leader-election lock if at least this fraction of all jobs were completed by a worker that was
+ * holding it.
+ */
 const MIN_SHARE_OF_JOBS_DONE_BY_LEADER = 0.9;
 
 interface LockUsageCounters extends Omit<LockStats, "ofJobs" | "isLeaderLock"> {
@@ -50,8 +56,9 @@ interface LockUsageCounters extends Omit<LockStats, "ofJobs" | "isLeaderLock"> {
 }
 
 /**
- * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew it themselves,
- * or if its name says so. Cache entries, counters and "done" markers are written in the same way, but nobody holds them.
+ * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew
+ * it themselves, or if its name says so. Cache entries, counters and "done" markers are written in the same way, but
+ * nobody holds them.
  */
 export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions): LockStats[] {
   const locks = new Map<string, LockUsageCounters>();
@@ -82,7 +89,8 @@ export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions
       lock.released += 1;
       lock.holders.delete(holder);
       if (isHolder) lock.releasedByHolder += 1;
-      // Flag a delete without a token check, but only if the lock has a TTL. Otherwise it cannot have expired and passed to another worker.
+      // Flag a delete without a token check, but only if the lock has a TTL. Otherwise it cannot have expired and
+      // passed to another worker.
       if (worker > 0 && lock.leaseMs !== null && detail.checked === false) lock.unguarded = true;
     }
     if (typeof detail.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
@@ -110,7 +118,10 @@ export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions
 
 export const lockAssumptionName = ({ name }: Pick<LockStats, "name">): string => `job-lock=${name}`;
 
-/** Explains why a key was or was not classified as a per-job lock. Only such locks are checked for deletion by other workers. */
+/**
+ * Explains why a key was or was not classified as a per-job lock. Only such locks are checked for deletion by other
+ * workers.
+ */
 export function makeJobLockAssumption(lock: LockStats): Guess {
   const { name, granted, released, ofJobs } = lock;
   const counts = `It was acquired ${formatCountWithNoun(granted, "time")}, and released ${formatCountWithNoun(released, "time")}.`;
@@ -139,7 +150,10 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
     ({ job }) => job,
   );
 
-/** How far the timestamp of a worker's log line may lag behind that of its Redis commands, because the two are read through separate channels. */
+/**
+ * How far the timestamp of a worker's log line may lag behind that of its Redis commands, because the two are read
+ * through separate channels.
+ */
 export const MAX_STDOUT_LAG_NS = 500e6;
 
 /** One period during which a process held a lock. */
@@ -154,7 +168,10 @@ export interface LockHold {
   release?: LockEvent;
   /** The holder's attempt to release the lock after it had expired, if there was one. */
   lateRelease?: LockEvent;
-  /** The holder's first GET of the lock's key after the lock had expired. This may be the token check that starts a release. */
+  /**
+   * The holder's first GET of the lock's key after the lock had expired. This may be the token check that starts a
+   * release.
+   */
   lateRead?: LockEvent;
   /** True if another worker deleted the lock without verifying that it was the owner. */
   isStolen?: boolean;
@@ -166,7 +183,10 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
   /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
   const byToken = new Map<string, LockHold>();
-  /** Maps each hold that began within UNSURE_MS of an expiry to the previous holder. MONITOR cannot show whether Redis granted such a lock. */
+  /**
+   * Maps each hold that began within UNSURE_MS of an expiry to the previous holder. MONITOR cannot show whether Redis
+   * granted such a lock.
+   */
   const expiringHolders = new Map<LockHold, string>();
   const holds: LockHold[] = [];
   for (const event of events.filter(isLockEvent)) {
@@ -193,7 +213,8 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
       current.renewal = event;
     } else if (current && op === "release" && !current.release) {
       current.release = event;
-      // Another worker's delete is a bug only if that worker also competed for the lock, and either checked no token or shares the holder's token.
+      // Another worker's delete is a bug only if that worker also competed for the lock, and either checked no token or
+      // shares the holder's token.
       const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
       const mayBeOwner = expiringHolders.has(current) && expiringHolders.get(current) !== processOf(event);
       current.isStolen =

@@ -5,7 +5,10 @@ const MAX_VALUES = 100_000;
 /** Values are compared by their beginning, because the proxy truncates long replies. */
 const toPrefix = (text: string): string => text.slice(0, 200);
 
-/** Remembers the values that were stored in Redis. That identifies a reply with a job even if the job's name is encoded, as in Celery. */
+/**
+ * Remembers the values that were stored in Redis. That identifies a reply with a job even if the job's name is encoded,
+ * as in Celery.
+ */
 export class StoredPayloads {
   private readonly values = new Set<string>();
 

@@ -7,12 +7,18 @@ export interface StoppedPeriodicCommand {
   kind: string;
 }
 
-/** Tracks the Redis commands that each worker sends on a timer, such as heartbeats, to detect a timer that has died after a fault. */
+/**
+ * Tracks the Redis commands that each worker sends on a timer, such as heartbeats, to detect a timer that has died
+ * after a fault.
+ */
 export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** Returns the kinds of commands that a process sent regularly, each with its longest interval in ms. */
   measurePeriods(): Map<string, number>;
-  /** Finds the periodic commands that have stopped since `sinceNs`: no worker of the same type sends them any more, or their sender is completely silent. */
+  /**
+   * Finds the periodic commands that have stopped since `sinceNs`: no worker of the same type sends them any more, or
+   * their sender is completely silent.
+   */
   findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedPeriodicCommand[];
 }
 
@@ -24,9 +30,15 @@ interface CommandTiming extends StoppedPeriodicCommand {
   longestGapNs: number;
 }
 
-/** A command is periodic if it is sent `times` times over at least `overNs`, with no gap above `gapNs`. Shorter bursts may be start-up, and longer gaps are too slow to test. */
+/**
+ * A command is periodic if it is sent `times` times over at least `overNs`, with no gap above `gapNs`. Shorter bursts
+ * may be start-up, and longer gaps are too slow to test.
+ */
 const PERIODIC_LIMITS = { times: 3, overNs: 1e9, gapNs: 5e9 };
-/** The maximum number of distinct commands to track. Without a limit, commands on randomly named keys would use unbounded memory. */
+/**
+ * The maximum number of distinct commands to track. Without a limit, commands on randomly named keys would use
+ * unbounded memory.
+ */
 const MAX_COMMAND_KINDS = 10_000;
 
 export function trackPeriodicCommands(
@@ -55,7 +67,8 @@ export function trackPeriodicCommands(
   }
   return {
     note({ worker, commands }) {
-      // Track a transaction's commands separately, because transactions vary in length. A command is identified by its name and first key.
+      // Track a transaction's commands separately, because transactions vary in length. A command is identified by its
+      // name and first key.
       for (const one of commands) noteKind(worker, kindOf({ commands: [{ ...one, keys: one.keys.slice(0, 1) }] }));
     },
     measurePeriods() {

@@ -1,4 +1,5 @@
-// Guesses which locks belong to periodic work. If nobody acquires such a lock after a fault, that work has not recovered.
+// Guesses which locks belong to periodic work. If nobody acquires such a lock after a fault, that work has not
+// recovered.
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
@@ -7,7 +8,10 @@ const MIN_ACQUIRES_OF_PERIODIC_LOCK = 3;
 
 const formatAssumeFlag = (key: string): string => `periodic-lock=${key}`;
 
-/** Finds the locks of periodic tasks, which are acquired repeatedly. Keys with a long number, such as `lock:1205`, are skipped, as that key may never be used again. */
+/**
+ * Finds the locks of periodic tasks, which are acquired repeatedly. Keys with a long number, such as `lock:1205`, are
+ * skipped, as that key may never be used again.
+ */
 export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
     stated?.[formatAssumeFlag(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));

@@ -1,4 +1,5 @@
-// Tracks the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work forever.
+// Tracks the flags and counters that are written without a TTL. If a dead worker leaves one behind, it can block work
+// forever.
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
 import { findKeys, keyPattern } from "../../redis/commands.ts";
 import { hasRole } from "../../service/queues/queues.ts";
@@ -10,7 +11,10 @@ type KeyWrite = Pick<PersistentKey, "command" | "worker" | "incarnation" | "writ
 interface KeyState {
   /** The key's writes that have not been undone, oldest first. For a counter, each increment is one write. */
   writes: KeyWrite[];
-  /** When the key expires, or 0 if it has no TTL. An increment before that time keeps the TTL, so it cannot leave a permanent key. */
+  /**
+   * When the key expires, or 0 if it has no TTL. An increment before that time keeps the TTL, so it cannot leave a
+   * permanent key.
+   */
   expiresNs: number;
   askedNs?: number;
   wasRefused?: boolean;
@@ -19,9 +23,15 @@ interface KeyState {
 const MAX_TRACKED_KEYS = 10_000;
 const MAX_TRACKED_WRITES_PER_KEY = 100;
 
-/** Infers from commands which keys have no TTL. Callers must confirm the result with Redis, because commands do not reveal restarts or rejected writes. */
+/**
+ * Infers from commands which keys have no TTL. Callers must confirm the result with Redis, because commands do not
+ * reveal restarts or rejected writes.
+ */
 export class PersistentKeys {
-  /** The patterns of keys that are evidently meant to be temporary, because the program also deletes, decrements or expires them. */
+  /**
+   * The patterns of keys that are evidently meant to be temporary, because the program also deletes, decrements or
+   * expires them.
+   */
   readonly temporary = new Set<string>();
   private readonly states = new Map<string, KeyState>();
 
@@ -63,7 +73,10 @@ export class PersistentKeys {
     }
   }
 
-  /** Records a counter's decrement by removing the same process's earlier increment. An increment that is never removed identifies a process that died. */
+  /**
+   * Records a counter's decrement by removing the same process's earlier increment. An increment that is never removed
+   * identifies a process that died.
+   */
   private countDown(key: string, { worker, incarnation }: KeyWrite): void {
     const writes = this.states.get(key)?.writes ?? [];
     const own = writes.findLastIndex((write) => write.worker === worker && write.incarnation === incarnation);

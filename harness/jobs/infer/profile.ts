@@ -18,45 +18,75 @@ import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import type { CronJobProfile } from "./tick-profile.ts";
 
-/** The program's locks, queue commands and timing, as measured in the fault-free run. These determine which faults to inject and how long to wait. */
+/**
+ * The program's locks, queue commands and timing, as measured in the fault-free run. These determine which faults to
+ * inject and how long to wait.
+ */
 export interface Profile extends BaselineFacts {
   names: JobIdFormat;
   /** How long the `--start` command takes to add its batch of jobs, or 0 if jobs are added one by one. */
   batchMs: number;
   /** Whether running the user's producer command (`--start`) a second time enqueues new jobs. */
   canRepeat: boolean;
-  /** True if the producer (`--start`) uses the same job ids every time. It must then not run while jobs are queued, because the queue might drop the new ones. */
+  /**
+   * True if the producer (`--start`) uses the same job ids every time. It must then not run while jobs are queued,
+   * because the queue might drop the new ones.
+   */
   reusesNames: boolean;
-  /** True if no job was executed after the producer (`--start`) ran a second time, which suggests that the program deduplicates jobs. */
+  /**
+   * True if no job was executed after the producer (`--start`) ran a second time, which suggests that the program
+   * deduplicates jobs.
+   */
   skipsKnownJobs: boolean;
   jobLocks: readonly LockStats[];
-  /** The longest TTL of any lock that protects a job, or null if there is none. TTLs that are too long to wait for in a test are ignored. */
+  /**
+   * The longest TTL of any lock that protects a job, or null if there is none. TTLs that are too long to wait for in a
+   * test are ignored.
+   */
   leaseMs: number | null;
-  /** How long the queue may take to redeliver a dead worker's job: the lock's TTL, plus two intervals of its check for stalled jobs. */
+  /**
+   * How long the queue may take to redeliver a dead worker's job: the lock's TTL, plus two intervals of its check for
+   * stalled jobs.
+   */
   timeoutsMs: number;
 
   /** The median job duration, from dequeuing a job to its side effect. */
   jobMs: number;
   /** The longest job duration or gap between two completed jobs. Timeouts are scaled by this. */
   paceMs: number;
-  /** The commands with which workers dequeue jobs, by name and key pattern. The value is true if the command's reply contains the job. */
+  /**
+   * The commands with which workers dequeue jobs, by name and key pattern. The value is true if the command's reply
+   * contains the job.
+   */
   dequeueCommands: ReadonlyMap<string, boolean>;
   /** How workers claim jobs in PostgreSQL. Undefined if they do not. */
   claims: SqlJobClaims | undefined;
-  /** The Redis dequeue commands that workers send even while the queue is empty. Seeing one proves that a worker is still polling. */
+  /**
+   * The Redis dequeue commands that workers send even while the queue is empty. Seeing one proves that a worker is
+   * still polling.
+   */
   pollCommands: ReadonlySet<string>;
-  /** The read command that usually precedes a job's write or side effect. Pausing a worker right after it makes the worker act on stale data. */
+  /**
+   * The read command that usually precedes a job's write or side effect. Pausing a worker right after it makes the
+   * worker act on stale data.
+   */
   lastRead: string | undefined;
   jobWrites: readonly JobWrite[];
   /** The kinds of writes whose TTL is set by a separate EXPIRE. A crash between the two leaves a key without a TTL. */
   withoutTtl: ReadonlySet<string>;
-  /** The write of the program's most frequent read-modify-write, as a Redis command and key pattern. Delaying this write can expose a lost update. */
+  /**
+   * The write of the program's most frequent read-modify-write, as a Redis command and key pattern. Delaying this write
+   * can expose a lost update.
+   */
   lateWrite: { command: string; key: string } | undefined;
   /** The keys of locks that are acquired over and over, and so probably guard periodic tasks. */
   periodicLocks: readonly string[];
   /** False if the workers used no Redis key and no queue table, as with pure Pub/Sub subscribers. */
   usesKeys: boolean;
-  /** The workers that must each become active again after a fault. A worker qualifies if all workers of its type did work in the fault-free run. */
+  /**
+   * The workers that must each become active again after a fault. A worker qualifies if all workers of its type did
+   * work in the fault-free run.
+   */
   regularWorkers: readonly number[];
   /** The workers that dequeued jobs or held job locks. */
   consumerWorkers: readonly number[];
@@ -78,7 +108,10 @@ export interface BaselineFacts {
   idleKinds: ReadonlySet<string>;
   /** The Redis commands that a worker sent periodically, each with its longest interval in ms. */
   periodicCommands: ReadonlyMap<string, number>;
-  /** The workers that connected to Redis at start-up, before any job, and (in `listeners`) those that opened an HTTP port. */
+  /**
+   * The workers that connected to Redis at start-up, before any job, and (in `listeners`) those that opened an HTTP
+   * port.
+   */
   eagerWorkers: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
@@ -87,16 +120,25 @@ export interface BaselineFacts {
   usesOnlyPostgres: boolean;
   /** True if a worker did not exit within the grace period after SIGTERM at the end of the fault-free run. */
   ignoresSigterm: boolean;
-  /** True if the job producer also reaches Redis through the fault proxy. Faults must then target the workers explicitly, to spare it. */
+  /**
+   * True if the job producer also reaches Redis through the fault proxy. Faults must then target the workers
+   * explicitly, to spare it.
+   */
   isProducerProxied: boolean;
 }
 
-/** Lock TTLs and queue timeouts longer than this are ignored when the recovery deadline is computed, because waiting for them would take too long. */
+/**
+ * Lock TTLs and queue timeouts longer than this are ignored when the recovery deadline is computed, because waiting for
+ * them would take too long.
+ */
 const MAX_AWAITED_TIMEOUT_MS = 120_000;
 /** A command must occur this often in the fault-free run to be treated as a regular part of a job. */
 const MIN_OCCURRENCES_OF_TYPICAL_COMMAND = 3;
 
-/** Collects the workers' commands during the fault-free run, and infers from them how the program locks, dequeues and finishes jobs. */
+/**
+ * Collects the workers' commands during the fault-free run, and infers from them how the program locks, dequeues and
+ * finishes jobs.
+ */
 export interface Profiler {
   statements: StatementProfiler;
 
@@ -214,7 +256,8 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     ...estimateRedeliveryDelay(jobLocks, allHolds),
     ...measureJobDurations(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
-    // With a fake clock, the gaps between cron runs only reflect Holdfast's worker restarts, so base the timeouts on the job's duration instead.
+    // With a fake clock, the gaps between cron runs only reflect Holdfast's worker restarts, so base the timeouts on
+    // the job's duration instead.
     ...(facts.ticks && { paceMs: facts.ticks.runMs, jobMs: facts.ticks.runMs, periodicCommands: new Map() }),
     names: learnJobNames(plan, all),
     batchMs: measureProducerDurationMs(events),
@@ -236,7 +279,10 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   };
 }
 
-/** Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks 30 s apart, which gives 90 s. */
+/**
+ * Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks
+ * 30 s apart, which gives 90 s.
+ */
 function estimateRedeliveryDelay(
   jobLocks: readonly LockStats[],
   holds: readonly LockHold[],
@@ -266,7 +312,10 @@ function measureJobDurations(
   return { jobMs: durationsMs[durationsMs.length >> 1] ?? 0, paceMs: largest([...durationsMs, ...gapsMs]) };
 }
 
-/** Removes commands on per-job locks from the periodic commands. They recur only while jobs run, so their absence does not mean that a timer has stopped. */
+/**
+ * Removes commands on per-job locks from the periodic commands. They recur only while jobs run, so their absence does
+ * not mean that a timer has stopped.
+ */
 function dropLockCommands(periodsMs: ReadonlyMap<string, number>, jobLocks: readonly LockStats[]): Map<string, number> {
   const patterns = jobLocks.map(({ name }) => name).filter((name) => name.includes("*"));
   return new Map([...periodsMs].filter(([kind]) => !patterns.some((pattern) => kind.endsWith(` ${pattern}`))));
@@ -277,7 +326,10 @@ function findUsualWriteAfterRead(writes: readonly Command[]): Profile["lateWrite
   return command === undefined || key === undefined ? undefined : { command, key };
 }
 
-/** Decides whether the producer can be rerun for more jobs. If it reuses job ids, it cannot with `--check` or `--never`, which might see them as duplicates. */
+/**
+ * Decides whether the producer can be rerun for more jobs. If it reuses job ids, it cannot with `--check` or `--never`,
+ * which might see them as duplicates.
+ */
 function checkProducerRerun(
   plan: AppPlan,
   first: readonly EffectEvent[],
@@ -296,7 +348,10 @@ function checkProducerRerun(
   };
 }
 
-/** Identifies a command together with its reply, such as "INCR hits:* 1", because programs often send EXPIRE only when INCR returns 1. */
+/**
+ * Identifies a command together with its reply, such as "INCR hits:* 1", because programs often send EXPIRE only when
+ * INCR returns 1.
+ */
 export const toSignatureWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
@@ -328,7 +383,10 @@ function findDequeues(events: readonly AppEvent[]): DequeuedJob[] {
   });
 }
 
-/** Finds the last claim of each job whose side effect names no worker. In a pipeline, such a job's dequeue belongs to the first stage. */
+/**
+ * Finds the last claim of each job whose side effect names no worker. In a pipeline, such a job's dequeue belongs to
+ * the first stage.
+ */
 function findLastClaims(events: readonly AppEvent[]): CommandEvent[] {
   const commands = commandsByJob(events);
   return listEffects(events)

@@ -1,4 +1,5 @@
-// Guesses whether an overloaded test machine, and not the program, caused an expired lease, a slow response or a failed recovery.
+// Guesses whether an overloaded test machine, and not the program, caused an expired lease, a slow response or a failed
+// recovery.
 
 import { formatNanoseconds } from "../../core/words.ts";
 import { keyPattern } from "../../redis/commands.ts";
@@ -16,9 +17,15 @@ import type { Trial } from "../judge/record.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
-/** A machine stall longer than this fraction of a lock's TTL can make the lock expire, because libraries renew it after a third to a half of the TTL. */
+/**
+ * A machine stall longer than this fraction of a lock's TTL can make the lock expire, because libraries renew it after
+ * a third to a half of the TTL.
+ */
 const MAX_STALL_FRACTION_OF_TTL = 1 / 3;
-/** If the program waited for a CPU for more than this fraction of the time, a timeout or slow recovery is blamed on the machine. */
+/**
+ * If the program waited for a CPU for more than this fraction of the time, a timeout or slow recovery is blamed on the
+ * machine.
+ */
 const MAX_CPU_WAIT_SHARE = 2 / 3;
 
 /** How far back from a crash to look for CPU starvation that may have caused a timeout. */
@@ -26,7 +33,10 @@ const PRE_CRASH_WINDOW_MS = 3_000;
 
 const MACHINE_STALLS_ASSUMPTION = "machine-stalls";
 
-/** Finds the periods in which the test machine stalled for long enough that a lock may have expired through no fault of the program. */
+/**
+ * Finds the periods in which the test machine stalled for long enough that a lock may have expired through no fault of
+ * the program.
+ */
 export function findMachineStalls(
   events: readonly AppEvent[],
   holds: readonly LockHold[],
@@ -48,7 +58,10 @@ export function findMachineStalls(
 
 const MIN_RECORDED_STALL_MS = WAITS_EVERY_MS / 10;
 
-/** Guesses that machine load caused a lock to expire, by delaying its holder or Holdfast's relay. Returns undefined if it would have expired on an idle machine too. */
+/**
+ * Guesses that machine load caused a lock to expire, by delaying its holder or Holdfast's relay. Returns undefined if
+ * it would have expired on an idle machine too.
+ */
 export function blameExpiryOnCpuLoad(
   events: readonly AppEvent[],
   { key, grant, renewal = grant, leaseEndNs, lateRelease }: LockHold,
@@ -61,7 +74,8 @@ export function blameExpiryOnCpuLoad(
   function sumDelaysNs(fromNs: number, toNs: number): number {
     const sumMs = (stalls: readonly AppEvent[], of?: number) =>
       sum(stalls, (stall) => measureOverlapMs(stall, fromNs, toNs, of));
-    // Holdfast's own event loop was delayed by this much beyond its waits for a CPU, which suggests that the whole machine was frozen.
+    // Holdfast's own event loop was delayed by this much beyond its waits for a CPU, which suggests that the whole
+    // machine was frozen.
     const frozenMs = Math.max(0, sumMs(samples) - sumMs(waits));
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
@@ -90,7 +104,10 @@ export function blameCrashOnCpuLoad(
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
-/** Whether a fault left a cron job's lock without a TTL, and even restarted workers were refused it. A busy machine cannot explain that. */
+/**
+ * Whether a fault left a cron job's lock without a TTL, and even restarted workers were refused it. A busy machine
+ * cannot explain that.
+ */
 export function isCronJobLockedOut(events: readonly AppEvent[]): boolean {
   const [healing] = listMarks(events, "healing");
   const [first, restarted] = listMarks(events, "attempt");
@@ -119,8 +136,8 @@ export function blameSlowRecoveryOnCpuLoad(events: readonly AppEvent[], stated: 
 }
 
 /**
- * Returns a function that estimates how many ms of a response time were due to machine stalls. Requests queue behind earlier ones, so stalls
- * count from when the worker last had no pending request.
+ * Returns a function that estimates how many ms of a response time were due to machine stalls. Requests queue behind
+ * earlier ones, so stalls count from when the worker last had no pending request.
  */
 export function createStallDelayEstimator(
   events: readonly AppEvent[],
@@ -154,7 +171,10 @@ function findBusyPeriods(answers: readonly AnswerEvent[]): Map<AnswerEvent, numb
   return busySinceNs;
 }
 
-/** The most time by which a machine stall can overlap an interval. This is an upper bound, because CPU waits are sampled and their exact start is unknown. */
+/**
+ * The most time by which a machine stall can overlap an interval. This is an upper bound, because CPU waits are sampled
+ * and their exact start is unknown.
+ */
 function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?: number): number {
   const stallMs = readStallMs(stall, worker);
   const windowMs = stall.op === "sample" ? stallMs : Math.max(stallMs, WAITS_EVERY_MS);
@@ -162,7 +182,10 @@ function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?
   return Math.min(stallMs, Math.max(0, overlapNs / 1e6));
 }
 
-/** The duration of the machine stall that an event records, or 0. @param worker counts only stalls that could delay this worker */
+/**
+ * The duration of the machine stall that an event records, or 0. @param worker counts only stalls that could delay this
+ * worker
+ */
 function readStallMs(event: AppEvent, worker?: number): number {
   if (event.op === "sample") return event.detail.loopDelayMaxMs;
   if (event.op !== "round" || event.outcome !== "waited") return 0;

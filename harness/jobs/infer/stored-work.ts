@@ -7,21 +7,30 @@ import { splitKey } from "./locks.ts";
 /** Inspects the jobs stored in Redis. A server given with `--redis` may hold unrelated data, and is never read. */
 export interface QueueInspector {
   /**
-   * The number of waiting and running jobs, by key: in lists, in consumer groups, and in the sets of known queues. While jobs
-   * are missing, all other sets count too, because an unknown queue may use them.
+   * The number of waiting and running jobs, by key: in lists, in consumer groups, and in the sets of known queues.
+   * While jobs are missing, all other sets count too, because an unknown queue may use them.
    */
   open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
   /** Lists Redis's client connections, and whether each is waiting in a blocking command such as BLPOP. */
   clients(): Promise<{ address: string; isBlocked: boolean }[]>;
-  /** Call this when all jobs are done. Collections that still have entries are ignored from then on, as not being queues. Returns the keys with delayed jobs. */
+  /**
+   * Call this when all jobs are done. Collections that still have entries are ignored from then on, as not being
+   * queues. Returns the keys with delayed jobs.
+   */
   noteAllDone(): Promise<string[]>;
-  /** Lists the Redis keys that may still hold one of these jobs: those that contain its id, and those of a pattern that the fault-free run did not leave behind. */
+  /**
+   * Lists the Redis keys that may still hold one of these jobs: those that contain its id, and those of a pattern that
+   * the fault-free run did not leave behind.
+   */
   listTraces(jobs: readonly string[]): Promise<string[]>;
   /** Filters the keys to those that exist and have no TTL. */
   withoutTtl(keys: readonly string[]): Promise<string[]>;
   /** Lists the dead-letter keys, in which queues store jobs that they no longer retry. */
   givenUp(): Promise<string[]>;
-  /** Lists the sorted sets that hold jobs until a timestamp, such as a visibility timeout. `left` lists the keys that still contain jobs. */
+  /**
+   * Lists the sorted sets that hold jobs until a timestamp, such as a visibility timeout. `left` lists the keys that
+   * still contain jobs.
+   */
   keptUntilLater(left: readonly string[]): Promise<string[]>;
   /** Simulates an hour passing in Redis: moves the timestamps in the `kept` sorted sets back, and shortens all TTLs. */
   letAnHourPass(kept: readonly string[]): Promise<void>;
@@ -29,7 +38,10 @@ export interface QueueInspector {
 
 const HOUR_S = 3_600;
 
-/** The patterns of the Redis keys that remained after the fault-free run had finished all jobs. Such keys are not evidence of unfinished work. */
+/**
+ * The patterns of the Redis keys that remained after the fault-free run had finished all jobs. Such keys are not
+ * evidence of unfinished work.
+ */
 export interface KeysLeftByBaseline {
   withEntries?: ReadonlySet<string>;
   all?: ReadonlySet<string>;
@@ -98,7 +110,10 @@ export function inspectQueues(
   };
 }
 
-/** Calls `read` for each Redis database. Databases other than 0 get a temporary connection, because `admin` is shared and must not switch. */
+/**
+ * Calls `read` for each Redis database. Databases other than 0 get a temporary connection, because `admin` is shared
+ * and must not switch.
+ */
 async function inEachDatabase<Item>(admin: Redis, read: (client: Redis) => Promise<Item[]>): Promise<Item[]> {
   const items = await read(admin);
   for (const db of (await listDatabases(admin)).map(Number).filter((number) => number > 0)) {
@@ -108,10 +123,16 @@ async function inEachDatabase<Item>(admin: Redis, read: (client: Redis) => Promi
   return items;
 }
 
-/** The units per second of timestamps in sorted-set scores: seconds, milliseconds, and BullMQ's milliseconds shifted by 12 bits. */
+/**
+ * The units per second of timestamps in sorted-set scores: seconds, milliseconds, and BullMQ's milliseconds shifted by
+ * 12 bits.
+ */
 const ZSET_TIMESTAMP_UNITS_PER_SECOND = [1, 1_000, 1_000 * 4_096];
 
-/** Converts one hour to the unit of a sorted-set score. Returns undefined unless the score is a timestamp within two days of now. */
+/**
+ * Converts one hour to the unit of a sorted-set score. Returns undefined unless the score is a timestamp within two
+ * days of now.
+ */
 function oneHourInZsetScoreUnits(score: number): number | undefined {
   const units = ZSET_TIMESTAMP_UNITS_PER_SECOND.find(
     (each) => Math.abs(score / each - Date.now() / 1000) < 48 * HOUR_S,

@@ -1,10 +1,14 @@
-// Heuristic extensions of the deadline by which a program must recover from a fault. None applies if the user sets `--recover-within`.
+// Heuristic extensions of the deadline by which a program must recover from a fault. None applies if the user sets
+// `--recover-within`.
 import { formatNanoseconds } from "../../core/words.ts";
 import type { Allowance } from "../../service/record/events.ts";
 
 /** A fully loaded machine adds this much to the recovery deadline. */
 const BUSY_MACHINE_EXTRA_MS = 15_000;
-/** A Redis key with a TTL above this is assumed to be a cache entry, and not a lock whose expiry a job may be waiting for. */
+/**
+ * A Redis key with a TTL above this is assumed to be a cache entry, and not a lock whose expiry a job may be waiting
+ * for.
+ */
 const MAX_LEASE_MS = 60_000;
 
 export function extraTimeForCpuLoad(slowdown: number): Allowance | undefined {
@@ -23,7 +27,10 @@ export function extraTimeForQueueTimeout(ms = 0): Allowance | undefined {
   return { name: "unseen-timeout", ms, evidence };
 }
 
-/** Extends the recovery deadline by the longest TTL that could be a lock's, because a job may have to wait for a dead worker's lock to expire. */
+/**
+ * Extends the recovery deadline by the longest TTL that could be a lock's, because a job may have to wait for a dead
+ * worker's lock to expire.
+ */
 export function extraTimeForLockExpiry(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
   const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;

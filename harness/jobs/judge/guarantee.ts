@@ -9,7 +9,10 @@ export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owes
 /** Whether an accepted job never produced its side effect, although the test waited long enough. */
 export const isMissing = (unit: JobRecord): boolean => lacksEffect(unit) && unit.tick?.wasAwaited !== false;
 
-/** Lists a job's side effects, except repeats that an idempotency key made harmless. The first always counts, even if an earlier batch used the same key. */
+/**
+ * Lists a job's side effects, except repeats that an idempotency key made harmless. The first always counts, even if an
+ * earlier batch used the same key.
+ */
 export const appliedEffects = ({ effects }: JobRecord): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
@@ -88,7 +91,8 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
     return { name, harms, inconclusiveReasons, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
   const targeted = trials.filter(({ aimed, missed }) => aimed && !missed);
   const struck = targeted.reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
-  // Check the worker kills separately: even if other faults interrupted a job, that does not show that jobs survive a crash.
+  // Check the worker kills separately: even if other faults interrupted a job, that does not show that jobs survive a
+  // crash.
   const kills = targeted.filter(({ fault }) => fault === "worker-kill");
   if (interruptedNoJob(targeted)) inconclusiveReasons.push(describeNoJobHit("fault"));
   else if (interruptedNoJob(kills)) inconclusiveReasons.push(describeNoJobHit("kill"));
@@ -110,7 +114,8 @@ function describeJobsLeftInTables(units: readonly JobRecord[]): string {
 function whyLossIsAllowed({ offeredNs, tick }: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {
   if (trial.startNs === undefined) return undefined;
   if (tick?.couldRun === false) return "unavoidable";
-  // A loss is allowed under at-most-once, except in a graceful shutdown. Even then, cron runs and messages sent after the shutdown began may be lost.
+  // A loss is allowed under at-most-once, except in a graceful shutdown. Even then, cron runs and messages sent after
+  // the shutdown began may be lost.
   const isAllowed =
     guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs || tick !== undefined);
   return whyFaultIsTolerated(trial) ?? (isAllowed ? "guarantee" : undefined);
@@ -143,7 +148,8 @@ function detectWrongEffectPattern(units: readonly JobRecord[]): string | undefin
   const [unit] = done;
   if (!unit || !done.every(isRepeated)) return undefined;
   const [first, second] = unit.effects as [Effect, Effect];
-  // Two identical log lines usually suggest a wrong `--effect` pattern. For a cron job they are a real duplicate, as one command may fork several schedulers.
+  // Two identical log lines usually suggest a wrong `--effect` pattern. For a cron job they are a real duplicate, as
+  // one command may fork several schedulers.
   if (
     unit.tick &&
     (first.text.replace(/\d+/g, "") === second.text.replace(/\d+/g, "") || first.worker !== second.worker)

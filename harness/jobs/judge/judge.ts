@@ -8,7 +8,10 @@ import { judgeRecovery } from "./recovery.ts";
 export type FailureWithEvents<Seen> = Failure & { incidents?: readonly Seen[] };
 
 export interface AppVerdict<Seen> {
-  /** Whether each checked property passed, failed or was not tested. Reporting code may reword a message, but must not change the state. */
+  /**
+   * Whether each checked property passed, failed or was not tested. Reporting code may reword a message, but must not
+   * change the state.
+   */
   properties: Property[];
   /** Violations and tolerated failures, sorted by severity and then by the number of affected jobs. */
   harms: FailureWithEvents<Seen>[];
@@ -61,7 +64,10 @@ export function computeVerdict<Seen extends ViolationEvent>(record: AppRecord<Se
   };
 }
 
-/** Decides one property's result. Any violation fails it. To pass, it must have been exercised, and no test of it may be inconclusive. */
+/**
+ * Decides one property's result. Any violation fails it. To pass, it must have been exercised, and no test of it may be
+ * inconclusive.
+ */
 function decidePropertyResult(
   { name, harms, inconclusiveReasons, claim, tested }: InvariantResult,
   refusals: string | undefined,
@@ -75,7 +81,10 @@ function decidePropertyResult(
   return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };
 }
 
-/** Without any fault, the service may reject this many requests, or this fraction if that is more. Beyond that, the test is inconclusive. */
+/**
+ * Without any fault, the service may reject this many requests, or this fraction if that is more. Beyond that, the test
+ * is inconclusive.
+ */
 const MAX_REJECTED_REQUESTS = { units: 2, share: 0.05 };
 
 function checkRejectionRate(units: readonly JobRecord[]): string | undefined {

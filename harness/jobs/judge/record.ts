@@ -1,4 +1,5 @@
-// Types for the facts from which the verdict is computed: jobs, side effects, faults and recovery checks. Times are in ns since the run started.
+// Types for the facts from which the verdict is computed: jobs, side effects, faults and recovery checks. Times are in
+// ns since the run started.
 import type { CoverageEvidence } from "../../verdict/evidence.ts";
 import type { PropertyKind } from "../../verdict/needs.ts";
 
@@ -23,7 +24,10 @@ export interface JobRecord {
   offeredNs: number;
   /** Whether the program accepted the job. Undefined if Holdfast did not submit it, and saw only its effects. */
   accepted: boolean | undefined;
-  /** True if the job counts as lost unless its side effect is seen: the program accepted it, and the user configured how to observe side effects. */
+  /**
+   * True if the job counts as lost unless its side effect is seen: the program accepted it, and the user configured how
+   * to observe side effects.
+   */
   owesEffect: boolean;
   /** True if this record was created for a side effect that matches no submitted job. */
   isSurplus?: boolean;
@@ -38,13 +42,19 @@ export interface JobRecord {
   };
 }
 
-/** A recovery check: new jobs that are submitted after a fault, between `offeredNs` and `endNs`, to see whether the program works again. */
+/**
+ * A recovery check: new jobs that are submitted after a fault, between `offeredNs` and `endNs`, to see whether the
+ * program works again.
+ */
 export interface Probe {
   offeredNs: number;
   endNs: number;
   /** When the program first did work after these new jobs were submitted. Absent if it did none. */
   resumedNs?: number | undefined;
-  /** Time to subtract from the measured recovery time, because it was spent on older jobs, on starting the producer, or in a machine stall. */
+  /**
+   * Time to subtract from the measured recovery time, because it was spent on older jobs, on starting the producer, or
+   * in a machine stall.
+   */
   excusedMs: number;
   /** The workers that were active in the fault-free run, but have done nothing since the fault ended. */
   silentWorkers: number[];
@@ -52,7 +62,10 @@ export interface Probe {
   silentLocks: string[];
 }
 
-/** One check of whether the program works after a fault. The first check uses the original processes, and later ones use restarted processes. */
+/**
+ * One check of whether the program works after a fault. The first check uses the original processes, and later ones use
+ * restarted processes.
+ */
 export interface RecoveryCheck {
   after: "healing" | "new workers" | "an hour" | "a longer wait";
   /** The new jobs that tested recovery. Absent if no new jobs could be submitted. */
@@ -65,13 +78,18 @@ export interface Recovery {
   healedNs: number;
   boundMs: number;
   attempts: RecoveryCheck[];
-  /** Why the result is inconclusive, if unfinished jobs were still stored at the end and the clock could not be advanced to see whether they are redelivered. */
+  /**
+   * Why the result is inconclusive, if unfinished jobs were still stored at the end and the clock could not be advanced
+   * to see whether they are redelivered.
+   */
   stillStored?: string | undefined;
   /** A queue timeout that was too long for the test to wait for. Only a stored history can name one. */
   longTimeoutMs?: number | undefined;
 }
 
-/** Describes a trial (the test of one fault) as far as needed to decide whether a lost or duplicated job fails the run. */
+/**
+ * Describes a trial (the test of one fault) as far as needed to decide whether a lost or duplicated job fails the run.
+ */
 export interface TrialKind {
   /** The injected fault's name, as in `--only-faults`, or null for the fault-free run. */
   fault: string | null;
@@ -80,13 +98,22 @@ export interface TrialKind {
   nth?: number | undefined;
   /** True if the fault counts as tested only when it interrupts a running job. */
   aimed?: boolean | undefined;
-  /** True if the fault is a graceful shutdown (SIGTERM). It must never lose or duplicate a job, whatever `--guarantee` says. */
+  /**
+   * True if the fault is a graceful shutdown (SIGTERM). It must never lose or duplicate a job, whatever `--guarantee`
+   * says.
+   */
   graceful?: boolean | undefined;
-  /** True if the trial only timed an ordinary event, such as a worker's start. That is no fault, so it must not duplicate a job. */
+  /**
+   * True if the trial only timed an ordinary event, such as a worker's start. That is no fault, so it must not
+   * duplicate a job.
+   */
   isOrdinary?: boolean | undefined;
   /** True for a rare fault that the user did not select. Its failures are reported as not guaranteed. */
   tolerated?: boolean | undefined;
-  /** True if Redis lost writes through a fault that the user did not request. No program can keep its data correct then, so failures are tolerated. */
+  /**
+   * True if Redis lost writes through a fault that the user did not request. No program can keep its data correct then,
+   * so failures are tolerated.
+   */
   losesWrites?: boolean | undefined;
 }
 
@@ -99,11 +126,20 @@ export interface Trial extends TrialKind {
   missed?: string | undefined;
   /** How many of the trial's faults are known to have hit a running job. */
   faultsInJob?: number | undefined;
-  /** How many jobs their queue completed, but whose log line, which follows the acknowledgement, a fault may have prevented. */
+  /**
+   * How many jobs their queue completed, but whose log line, which follows the acknowledgement, a fault may have
+   * prevented.
+   */
   unloggedJobs?: number | undefined;
-  /** For the fault-free run only: why its result is inconclusive, if unfinished jobs were still stored at the end and may run later. */
+  /**
+   * For the fault-free run only: why its result is inconclusive, if unfinished jobs were still stored at the end and
+   * may run later.
+   */
   stillStored?: string | undefined;
-  /** If several faults were injected together, recovery is checked only once. This is the id of the trial that holds the result. */
+  /**
+   * If several faults were injected together, recovery is checked only once. This is the id of the trial that holds the
+   * result.
+   */
   sharesWith?: number | undefined;
   healing?: Recovery | undefined;
   /** The jobs that were done only after the recovery deadline. */
@@ -151,7 +187,10 @@ export interface Failure {
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }
 
-/** Everything found while checking one invariant, such as "exactly once": its failures, the evidence that it was exercised, and any reasons for doubt. */
+/**
+ * Everything found while checking one invariant, such as "exactly once": its failures, the evidence that it was
+ * exercised, and any reasons for doubt.
+ */
 export interface InvariantResult {
   name: string;
   harms: Failure[];

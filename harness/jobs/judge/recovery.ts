@@ -11,7 +11,10 @@ import type {
   Trial,
 } from "./record.ts";
 
-/** Lists the jobs that ran on the same servers and workers (the same round) as a trial. Filtering by time is not enough, because rounds run in parallel. */
+/**
+ * Lists the jobs that ran on the same servers and workers (the same round) as a trial. Filtering by time is not enough,
+ * because rounds run in parallel.
+ */
 export function listRoundJobs(
   { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
   { round }: Pick<Trial, "round">,
@@ -30,11 +33,16 @@ export const listFailedJobs = (probe: Probe, ledger: readonly JobRecord[]): JobR
       accepted === false || (owesEffect && !effects.some(({ atNs }) => atNs <= probe.endNs)),
   );
 
-/** Whether a recovery check succeeded: work resumed, and all jobs submitted for the check were accepted and finished. */
+/**
+ * Whether a recovery check succeeded: work resumed, and all jobs submitted for the check were accepted and finished.
+ */
 export const probePassed = (probe: Probe, ledger: readonly JobRecord[]): boolean =>
   probe.resumedNs !== undefined && probe.silentLocks.length === 0 && listFailedJobs(probe, ledger).length === 0;
 
-/** The recovery time in ms, from healing the faults until the original processes did new work. null if they never recovered; undefined if that was not tested. */
+/**
+ * The recovery time in ms, from healing the faults until the original processes did new work. null if they never
+ * recovered; undefined if that was not tested.
+ */
 export function measureRecovery(
   { healedNs, attempts }: Recovery,
   ledger: readonly JobRecord[],
@@ -50,7 +58,8 @@ export function judgeRecovery(record: AppRecord): InvariantResult {
   const harms: Failure[] = [];
   const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
-    // If a fault never interrupted a job, recovery from it is untested. Report that here, unless the check for lost and duplicated jobs already does.
+    // If a fault never interrupted a job, recovery from it is untested. Report that here, unless the check for lost and
+    // duplicated jobs already does.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {
@@ -70,7 +79,10 @@ export function judgeRecovery(record: AppRecord): InvariantResult {
 const describeCpuOverload = ({ fault }: Trial): string =>
   `Work did not resume in time after ${fault}, while this machine was overloaded. Rerun the test on a less busy machine.`;
 
-/** Whether both the original and the restarted workers ran, but lost some jobs. That is a different failure from stuck processes or data. */
+/**
+ * Whether both the original and the restarted workers ran, but lost some jobs. That is a different failure from stuck
+ * processes or data.
+ */
 function keepsLosingJobs({ attempts: [first, second] }: Recovery, ledger: readonly JobRecord[]): boolean {
   const [old, fresh] = [first?.probe, second?.probe];
   if (
@@ -84,7 +96,10 @@ function keepsLosingJobs({ attempts: [first, second] }: Recovery, ledger: readon
   return failed.length > 0 && failed.every(lacksEffect) && ofNewWorkers.some(lacksEffect);
 }
 
-/** Checks recovery from one fault. Returns the failure, a message if the result is inconclusive, or undefined if the program recovered. */
+/**
+ * Checks recovery from one fault. Returns the failure, a message if the result is inconclusive, or undefined if the
+ * program recovered.
+ */
 function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery): Failure | string | undefined {
   const { hasOwnBound } = record;
   const ledger = listRoundJobs(record, trial);

@@ -1,4 +1,5 @@
-// Injects faults at chosen points in a job. Each worker has a watcher, which inspects its held replies before forwarding them.
+// Injects faults at chosen points in a job. Each worker has a watcher, which inspects its held replies before
+// forwarding them.
 
 import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
@@ -23,7 +24,10 @@ import { type InjectedFault, inject, type ProfiledTestbed, parseFault, until } f
 
 /** How long a worker may take to start and to get a job, in ms. */
 const WAIT_FOR_JOB_TIMEOUT_MS = 15_000;
-/** While jobs are queued, a worker's replies stay paused for up to this long, to catch the reply with which it claims them. */
+/**
+ * While jobs are queued, a worker's replies stay paused for up to this long, to catch the reply with which it claims
+ * them.
+ */
 const JOB_CLAIM_TIMEOUT_MS = 750;
 
 interface ArmedFaults {
@@ -32,7 +36,9 @@ interface ArmedFaults {
   over: Promise<void>;
   /** Whether a fault has kept a cron job's lock from getting its TTL, so that no further job will start. */
   isLockedOut(): boolean;
-  /** The kills that were injected without the side effect that they had to follow. Complete once `fired` has resolved. */
+  /**
+   * The kills that were injected without the side effect that they had to follow. Complete once `fired` has resolved.
+   */
   premature: readonly TargetedFault[];
 }
 
@@ -42,14 +48,20 @@ interface Injections extends Targeting {
   premature: TargetedFault[];
   /** One promise for each injected fault, which resolves when the fault ends. */
   injected: Promise<void>[];
-  /** For each job lock, when a fault last hit its holder. No job is interrupted twice, because many queues would then mark it as failed. */
+  /**
+   * For each job lock, when a fault last hit its holder. No job is interrupted twice, because many queues would then
+   * mark it as failed.
+   */
   hitNs: Map<string, number>;
   hasBacklog: boolean;
   /** Aborts when no further job can be hit. */
   ending: AbortSignal;
 }
 
-/** Prepares each fault to hit the first worker that reaches the chosen point in a job. Resolves when the caller may start submitting jobs. */
+/**
+ * Prepares each fault to hit the first worker that reaches the chosen point in a job. Resolves when the caller may
+ * start submitting jobs.
+ */
 export async function armTargetedFaults(
   testbed: ProfiledTestbed,
   aims: readonly TargetedFault[],
@@ -131,7 +143,10 @@ const chooseJobWaitMs = ({ testbed: { clock, expected, profile }, leaders }: Tar
   2 * profile.paceMs +
   (leaders.size > 0 ? profile.timeoutsMs : 0);
 
-/** Finds a fault whose injection point the worker has reached, unless the worker is retrying a job that a fault already hit. */
+/**
+ * Finds a fault whose injection point the worker has reached, unless the worker is retrying a job that a fault already
+ * hit.
+ */
 function findDueFault(
   state: Injections,
   worker: HeldWorker,
@@ -147,7 +162,10 @@ function findDueFault(
     : aims.find((aim) => hasReachedFaultPoint(state, aim, worker.held, holds, worker.heldSinceNs));
 }
 
-/** Whether to keep holding a worker's replies until it claims the queued jobs. Otherwise the claim could complete before the fault is injected. */
+/**
+ * Whether to keep holding a worker's replies until it claims the queued jobs. Otherwise the claim could complete before
+ * the fault is injected.
+ */
 function awaitsClaim({ testbed, hasBacklog, startedNs }: Injections, { held, heldSinceNs }: HeldWorker): boolean {
   const nowNs = testbed.journal.now();
   return (
@@ -192,7 +210,9 @@ async function injectInJob(state: Injections, worker: HeldWorker, aim: TargetedF
 const canKillCauseViolatingDuplicate = ({ plan, profile }: ProfiledTestbed): boolean =>
   plan.effects !== undefined && plan.guarantee !== "at-least-once" && profile.usesKeys;
 
-/** Lets the job run as far as the fault requires. Resolves with whether the worker's traffic shows that it has a job. */
+/**
+ * Lets the job run as far as the fault requires. Resolves with whether the worker's traffic shows that it has a job.
+ */
 async function advanceToFaultPoint(
   { testbed, lastHitNs }: Targeting,
   worker: HeldWorker,
@@ -206,7 +226,8 @@ async function advanceToFaultPoint(
     worker.held.some((one) => observation.deliversJob(one) || aim.isMoment?.(one)) ||
     worker.deliveredNs > Math.max(activity.workedNs(worker.worker), activity.workedNs(0), lastHitNs);
   if (aim.at === "in the job" && profile.jobMs > MAX_STDOUT_LAG_MS) {
-    // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal arrives.
+    // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal
+    // arrives.
     if (profile.jobMs < LONG_JOB_THRESHOLD_MS)
       await Promise.all([worker.requests.close(), profile.claims?.isQueue && worker.statements?.close()]);
     await worker.replies.open();
@@ -216,7 +237,10 @@ async function advanceToFaultPoint(
   return hasJob;
 }
 
-/** Returns a signal that aborts once other workers have finished the paused worker's jobs, and have changed the keys that it had read. */
+/**
+ * Returns a signal that aborts once other workers have finished the paused worker's jobs, and have changed the keys
+ * that it had read.
+ */
 function watchTakeover(
   { testbed, leaders }: Targeting,
   holds: readonly HeldLock[],

@@ -9,7 +9,10 @@ const MAX_BACKLOG_JOBS = 4;
 const MAX_BACKLOG_DURATION_MS = 5_000;
 const MAX_WORKER_PAUSE_MS = 2_000;
 
-/** Chooses how many jobs to queue up before SIGTERM. Redis queues get none: that needs paused workers, and a client that times out during a paused pop loses its job. */
+/**
+ * Chooses how many jobs to queue up before SIGTERM. Redis queues get none: that needs paused workers, and a client that
+ * times out during a paused pop loses its job.
+ */
 export function chooseBacklogSize({
   claims,
   jobMs,
@@ -20,7 +23,10 @@ export function chooseBacklogSize({
   return jobs > 1 ? { jobs, holdMs: MAX_WORKER_PAUSE_MS } : undefined;
 }
 
-/** Builds up a backlog of a few jobs by pausing the workers' SQL, calls `aim` to prepare the faults, and then resumes the workers. */
+/**
+ * Builds up a backlog of a few jobs by pausing the workers' SQL, calls `aim` to prepare the faults, and then resumes
+ * the workers.
+ */
 export async function withBacklog<Aimed>(
   testbed: ProfiledTestbed,
   aim: (hasBacklog: boolean) => Promise<Aimed>,
@@ -28,7 +34,8 @@ export async function withBacklog<Aimed>(
   const { plan, load, signal } = testbed;
   const { postgres } = testbed.servers;
   const size = chooseBacklogSize(testbed.profile);
-  // Build a backlog only if jobs are enqueued without going through the workers, because the workers are paused while it builds up.
+  // Build a backlog only if jobs are enqueued without going through the workers, because the workers are paused while
+  // it builds up.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
   const gates = listWorkers(plan).map((worker) => createTrafficGate(testbed, worker, "requests", [postgres.node]));

@@ -16,16 +16,27 @@ import { runCronBaseline } from "./tick-baseline.ts";
 
 /** The fault-free run stops waiting for its remaining jobs after this long without any progress. */
 const NO_PROGRESS_TIMEOUT_MS = 15_000;
-/** The longer timeout for a job that is evidently unfinished, because a worker holds its lock or its side effect is missing. */
+/**
+ * The longer timeout for a job that is evidently unfinished, because a worker holds its lock or its side effect is
+ * missing.
+ */
 const JOB_TIMEOUT_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
 const FIRST_JOB_TIMEOUT_MS = 30_000;
-/** How long to observe a program without faults if it generates its own jobs, as a scheduler does, and so never finishes. */
+/**
+ * How long to observe a program without faults if it generates its own jobs, as a scheduler does, and so never
+ * finishes.
+ */
 const BASELINE_DURATION_MS = 8_000;
-/** How long a submitted job may take to reach a worker: one that waits in Redis, or one that may be polling a database. */
+/**
+ * How long a submitted job may take to reach a worker: one that waits in Redis, or one that may be polling a database.
+ */
 const JOB_DELIVERY_TIMEOUT_MS = { redis: 1_000, other: 10_000 };
 
-/** The number of cron runs to observe without faults, to verify that the program follows the cron schedule given in `--due`. */
+/**
+ * The number of cron runs to observe without faults, to verify that the program follows the cron schedule given in
+ * `--due`.
+ */
 const MIN_OBSERVED_CRON_RUNS = 3;
 
 /** Defines the initial fault-free run, which verifies that the program works and measures its behavior. */
@@ -44,11 +55,15 @@ export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => (
       await testbed.catchUp();
       verifyCronSchedule(plan, testbed.ticker, testbed.recorder.events);
     }
-    // Stop if a cron job ran exactly once per due time without using the test's Redis or PostgreSQL. Its lock must be on another server, which faults cannot reach.
+    // Stop if a cron job ran exactly once per due time without using the test's Redis or PostgreSQL. Its lock must be
+    // on another server, which faults cannot reach.
     if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated)) throw wrongRedisError(testbed);
     return { isHealthy: true };
   },
-  /** Runs the producer (`--start`) a second time, to learn whether it can supply new jobs for checking recovery after a fault. */
+  /**
+   * Runs the producer (`--start`) a second time, to learn whether it can supply new jobs for checking recovery after a
+   * fault.
+   */
   async afterwards(testbed) {
     const { plan, activity, load, journal, signal } = testbed;
     if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
@@ -62,7 +77,8 @@ export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => (
       load.isClient() ? 0 : JOB_DELIVERY_TIMEOUT_MS.redis * testbed.clock.slowdown(),
     );
     await waitForAllJobs(testbed);
-    // A list of effects is read only now and then. If part of this batch were missing, the producer would seem unable to repeat.
+    // A list of effects is read only now and then. If part of this batch were missing, the producer would seem unable
+    // to repeat.
     await testbed.catchUp();
   },
 });
@@ -95,7 +111,10 @@ async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Pro
   );
 }
 
-/** Waits until the jobs of the fault-free run are done. Resolves with false if Redis Cluster rejected the program's commands with CROSSSLOT. */
+/**
+ * Waits until the jobs of the fault-free run are done. Resolves with false if Redis Cluster rejected the program's
+ * commands with CROSSSLOT.
+ */
 async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
   const firstWorkMs = Math.max(FIRST_JOB_TIMEOUT_MS * testbed.clock.slowdown(), testbed.plan.startWithinMs ?? 0);
   const { plan, servers, activity, load, journal, observation, signal } = testbed;
@@ -127,7 +146,8 @@ async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
       if (load.pending() > 0) return false;
       const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(lacksEffect).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
-      // Without locks, a running job is invisible in Redis, so look for jobs that were dequeued but have produced no side effect yet.
+      // Without locks, a running job is invisible in Redis, so look for jobs that were dequeued but have produced no
+      // side effect yet.
       const isInProgress =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
       if (isDrained && !isInProgress && areWorkersIdle(testbed, movedNs, longestGapMs)) return true;

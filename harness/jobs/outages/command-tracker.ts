@@ -35,7 +35,10 @@ export interface ObservationOptions {
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
-  /** Learns the program's behavior from its commands. Set only in the fault-free run; tests with faults get the resulting `profile` instead. */
+  /**
+   * Learns the program's behavior from its commands. Set only in the fault-free run; tests with faults get the
+   * resulting `profile` instead.
+   */
   profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
@@ -48,7 +51,10 @@ export interface ObservationOptions {
   moments: FaultTriggers;
 }
 
-/** Tracks what a round's Redis commands and SQL statements reveal: which workers poll for jobs, receive them, or get errors. */
+/**
+ * Tracks what a round's Redis commands and SQL statements reveal: which workers poll for jobs, receive them, or get
+ * errors.
+ */
 export class CommandTracker {
   readonly acknowledgements = new Acknowledgements<string>();
   readonly trail: ReturnType<typeof createJobCommandLog>;
@@ -89,7 +95,10 @@ export class CommandTracker {
     this.isAdding = plan.work.from === "program";
   }
 
-  /** Records a worker event that can be very frequent, such as an error line, at most twice a second per worker, to keep the event log small. */
+  /**
+   * Records a worker event that can be very frequent, such as an error line, at most twice a second per worker, to keep
+   * the event log small.
+   */
   sample<Name extends WorkerEventName>(worker: number, name: Name, detail: () => WorkerDetail<Name>): void {
     const { journal, recorder } = this.options;
     const [kind, nowNs] = [`${worker} ${name}`, journal.now()];
@@ -160,7 +169,8 @@ export class CommandTracker {
       this.blocking.set(client, commands);
       this.noteAccepted({ worker, commands });
     } else if (worker > 0) {
-      // Only MONITOR shows commands in order with the lock operations. After a stall of Holdfast, the proxy's reports may be seconds apart from it.
+      // Only MONITOR shows commands in order with the lock operations. After a stall of Holdfast, the proxy's reports
+      // may be seconds apart from it.
       activity.noteCommand(worker);
       if (profiler && activity.currentJobState(worker) !== "none") profiler.noteCommandUnderLock(commands[0]!);
     } else if (!onlyReads({ commands })) {
@@ -205,7 +215,8 @@ export class CommandTracker {
     for (const { keys } of request.commands) this.sharedKeys?.note("worker", keys);
     if (!this.isAdding) this.idleKinds.add(kind);
     else if (!this.idleKinds.has(kind)) this.hasReceived = true;
-    // Mark a worker as ready when it polls for jobs. If its polling commands are unknown, any command counts, unless it is an HTTP service.
+    // Mark a worker as ready when it polls for jobs. If its polling commands are unknown, any command counts, unless it
+    // is an HTTP service.
     if (profile && (profile.pollCommands.size > 0 ? profile.pollCommands.has(kind) : !plan.http))
       activity.noteReady(request.worker);
   }

@@ -32,7 +32,10 @@ interface FaultPlanInput {
   environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** The duration of a simulated outage. Google documents this as the average for a Memorystore failover that is caused by a repair. */
+/**
+ * The duration of a simulated outage. Google documents this as the average for a Memorystore failover that is caused by
+ * a repair.
+ */
 const OUTAGE_MS = 30_000;
 /** The simulated PostgreSQL restart is short, because a long outage is already tested by refusing connections. */
 const POSTGRES_RESTART_MS = 5_000;
@@ -94,7 +97,10 @@ function triggerWhileLockHeld(trial: PlannedTrial, plan: AppPlan, profile: Profi
   return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
 }
 
-/** Builds the `target=` fault parameter that selects all workers' connections, but not those of the producer or `--check`. */
+/**
+ * Builds the `target=` fault parameter that selects all workers' connections, but not those of the producer or
+ * `--check`.
+ */
 const formatAllWorkersTarget = (plan: AppPlan): string =>
   `target=${listWorkers(plan)
     .map((worker) => `client:${worker}`)
@@ -107,17 +113,22 @@ const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: P
   text: `${fault.split("(")[0]}(${parameters})`,
 });
 
-/** Lists the tests of connection faults. These faults start between jobs, so that the tests need not wait for a job's lock to expire. */
+/**
+ * Lists the tests of connection faults. These faults start between jobs, so that the tests need not wait for a job's
+ * lock to expire.
+ */
 function listConnectionTrials({ plan, profile, topology }: FaultPlanInput): PlannedTrial[] {
   const target = formatAllWorkersTarget(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
-  // Refusing connections closes the server's port only if it applies to all clients. If other clients, such as the producer, must stay connected, target just the workers.
+  // Refusing connections closes the server's port only if it applies to all clients. If other clients, such as the
+  // producer, must stay connected, target just the workers.
   const ofWorkers = isProducerProxied || topology !== "single" ? `, ${target}` : "";
   return [
     makeTrial("refuse", `for=${formatMs(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
-    // Keep the workers running after Redis restarts, because a Lua script that only a timer calls may fail with NOSCRIPT much later.
+    // Keep the workers running after Redis restarts, because a Lua script that only a timer calls may fail with
+    // NOSCRIPT much later.
     topology !== "external" && {
       ...makeTrial("redis-restart", "target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "idle"),
       keepRunningMs: LONGER_THAN_CLIENT_TIMEOUT_MS,
@@ -143,7 +154,8 @@ function listServerTrials({ plan, profile, topology, hasPostgres }: FaultPlanInp
     isManaged && makeTrial("managed-failover", target, OUTAGE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    // Killing Redis takes longer to test, because clients may wait before they reconnect, and jobs wait for their locks to expire.
+    // Killing Redis takes longer to test, because clients may wait before they reconnect, and jobs wait for their locks
+    // to expire.
     topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000 + awayMs, "amid"),
   ].filter((trial) => trial !== false);
 }
@@ -161,7 +173,8 @@ function listWorkerTrials(processType: Role, { plan, profile, clock }: FaultPlan
   // A clock jump skips the wait for the queue's timeouts, but a paused worker must wait them out in real time.
   const estimateWaitMs = (fault: string) =>
     Math.min(0.7 * timeoutsMs, clock && fault !== "worker-stop" ? LONGER_THAN_CLIENT_TIMEOUT_MS : Infinity);
-  // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler, is hit at any command instead.
+  // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler,
+  // is hit at any command instead.
   const isConsumer = takesJobs(processType, profile);
   const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
     fault,
@@ -181,14 +194,16 @@ function listWorkerTrials(processType: Role, { plan, profile, clock }: FaultPlan
     "target=worker",
     ...(mayHaveEffects(processType, profile) ? [{ at: "effect" } as const] : []),
     ...writes.filter((write) => write.workers.some((one) => workers.includes(one))).map((at) => ({ at })),
-    // Test a crash between writing a key and setting its TTL. With job locks this is unnecessary, because the crash right after acquiring the lock covers it.
+    // Test a crash between writing a key and setting its TTL. With job locks this is unnecessary, because the crash
+    // right after acquiring the lock covers it.
     ...(profile.withoutTtl.size > 0 && !hasJobLock ? [{ at: "before the TTL" } as const] : []),
     { at: "take" },
   );
   // The longest pause of a worker, during which others should take over its job.
   const pauseMs = LONGER_THAN_CLIENT_TIMEOUT_MS + (isConsumer ? timeoutsMs + 2 * paceMs : 0);
   const stop = `grace=${formatMs(STOP_GRACE_MS)}, target=worker`;
-  // Pub/Sub subscribers and servers without a load balancer keep receiving work after SIGTERM, so they are shut down between jobs instead of during one.
+  // Pub/Sub subscribers and servers without a load balancer keep receiving work after SIGTERM, so they are shut down
+  // between jobs instead of during one.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
   return [
     {
@@ -220,7 +235,10 @@ export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile
   return `${lease}${waits}Work must resume within ${formatMs(soonMs)} after a fault${late} (--recover-within).`;
 }
 
-/** Builds the test in which one worker's clock runs ahead of the others. Returns a string with the reason if that cannot be tested. */
+/**
+ * Builds the test in which one worker's clock runs ahead of the others. Returns a string with the reason if that cannot
+ * be tested.
+ */
 function clockSkewTrial(
   { name: role, command, workers: [first] }: Role,
   context: FaultPlanInput,

@@ -5,15 +5,22 @@ import type { AppServers } from "./servers.ts";
 
 /** With this many random keys, each of a cluster's three shards gets at least one with 99% probability. */
 const KEY_COUNT_TO_REACH_ALL_SHARDS = 14;
-/** Limits on the burst of requests that confirms recovery after a fault. The burst tries to use every pooled connection, in case one is dead. */
+/**
+ * Limits on the burst of requests that confirms recovery after a fault. The burst tries to use every pooled connection,
+ * in case one is dead.
+ */
 const RECOVERY_BURST_LIMITS = { requestsPerWorker: 10, sendMs: 2_000, workMs: 10_000 };
 
-/** Derives timeouts and the size of recovery checks from the measurements of the fault-free run. That run itself gets defaults. */
+/**
+ * Derives timeouts and the size of recovery checks from the measurements of the fault-free run. That run itself gets
+ * defaults.
+ */
 export function makeExpectations(plan: AppPlan, profile: Profile | undefined, servers: AppServers): ExpectedBehavior {
   const { jobLocks = [], paceMs = 0, timeoutsMs = 0, regularWorkers = [], periodicLocks = [] } = profile ?? {};
   const heldLocks = jobLocks.some(({ isLeaderLock }) => isLeaderLock) ? "leader" : "of jobs";
   const ownQueue = profile?.pollCommands.size ? "polled" : "stored";
-  // Ignore table rows that a cron job claims. A missed cron run is not redelivered, so there is no claim timeout to wait for.
+  // Ignore table rows that a cron job claims. A missed cron run is not redelivered, so there is no claim timeout to
+  // wait for.
   const claims = findTimetable(plan) ? undefined : profile?.claims;
   return {
     paceMs,
@@ -32,7 +39,10 @@ export function makeExpectations(plan: AppPlan, profile: Profile | undefined, se
   };
 }
 
-/** Chooses how many jobs check recovery after a fault: a first batch to reach every worker and shard, and a second to reach every pooled connection. */
+/**
+ * Chooses how many jobs check recovery after a fault: a first batch to reach every worker and shard, and a second to
+ * reach every pooled connection.
+ */
 function chooseRecoveryCheckJobCounts(
   { work, workers }: AppPlan,
   profile: Profile,

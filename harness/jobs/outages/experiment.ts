@@ -32,7 +32,10 @@ export interface ExperimentOptions
   skipped: readonly string[];
   /** The faults selected with `--only-faults`. If empty, all default faults run. */
   only: readonly string[];
-  /** True if worker kills were already tested after each command of a job, so that this run can skip its less precise kills. */
+  /**
+   * True if worker kills were already tested after each command of a job, so that this run can skip its less precise
+   * kills.
+   */
   hasTestedKills: boolean;
   /** True if the first new violation ends the run. */
   bail: boolean;
@@ -86,7 +89,10 @@ interface BaselineMeasurements {
   wasHealthy: boolean;
 }
 
-/** Runs the program once without faults to measure it, and then with each fault. The events of each such round are written to a log file. */
+/**
+ * Runs the program once without faults to measure it, and then with each fault. The events of each such round are
+ * written to a log file.
+ */
 export async function runAppExperiment(options: ExperimentOptions): Promise<ExperimentOutcome> {
   const { folder, plan, signal } = options;
   const startedMs = performance.now();
@@ -132,7 +138,10 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Expe
   }
 }
 
-/** Runs the program without faults. Resolves with its measured behavior, or with the reason why no faults will be tested. */
+/**
+ * Runs the program without faults. Resolves with its measured behavior, or with the reason why no faults will be
+ * tested.
+ */
 async function runBaseline(
   options: SharedRoundOptions,
   lane: ServerSet,

@@ -8,7 +8,10 @@ import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, restrictToRedis
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 
 export interface AppFaultContext extends PlanContext {
-  /** PostgreSQL's node name as a fault target. It is numbered after the Redis nodes. Undefined if the run has no PostgreSQL. */
+  /**
+   * PostgreSQL's node name as a fault target. It is numbered after the Redis nodes. Undefined if the run has no
+   * PostgreSQL.
+   */
   postgresNode: string | undefined;
 }
 
@@ -34,7 +37,9 @@ export function makeFaultContext(run: {
   };
 }
 
-/** Expands a fault plan into concrete faults, each targeting only the servers to which it applies. @throws UsageError */
+/**
+ * Expands a fault plan into concrete faults, each targeting only the servers to which it applies. @throws UsageError
+ */
 export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
   const { postgresNode, topology, counts } = context;
   const fitting = keepFittingTargets(plan, postgresNode, (what) => invalidOptionsError(`--faults: ${what}.`));

@@ -9,8 +9,9 @@ import { isStatement } from "../record/statements.ts";
 import type { ProfiledTestbed } from "./testbed.ts";
 
 /**
- * A fault that must hit a worker during a job. A signal would arrive too late for a short job, so the proxy holds each reply until Holdfast
- * has inspected it. If the reply starts a job, the fault is injected before the worker receives it.
+ * A fault that must hit a worker during a job. A signal would arrive too late for a short job, so the proxy holds each
+ * reply until Holdfast has inspected it. If the reply starts a job, the fault is injected before the worker receives
+ * it.
  */
 export interface TargetedFault {
   /** Returns the fault for the given worker, in `--faults` syntax. */
@@ -18,13 +19,17 @@ export interface TargetedFault {
   workers: readonly number[];
   /**
    * When to inject the fault.
-   * - `take`: a server has just given the worker a job or its lock. `last read`: the worker has read the data that it is about to act on.
+   * - `take`: a server has just given the worker a job or its lock. `last read`: the worker has read the data that it
+   *   is about to act on.
    * - `effect`: after the job's effect, before its acknowledgement. `in the job`: while the worker is running a job.
    * - `before the TTL`: between writing a key and setting its TTL. A write: right after that write.
    * - `any command`: for a worker that takes no jobs. If it sends no command for a while, the fault is injected anyway.
    */
   at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | JobWrite;
-  /** Recognizes the database command with which a worker starts a job. By default, the dequeue commands seen in the fault-free run are used. */
+  /**
+   * Recognizes the database command with which a worker starts a job. By default, the dequeue commands seen in the
+   * fault-free run are used.
+   */
   isMoment?(request: Request): boolean;
   /** True if the fault should end early, once other workers have taken over and finished the affected worker's jobs. */
   endsWhenTakenOver?: boolean;
@@ -38,22 +43,37 @@ export interface Targeting {
   lastHitNs: number;
   /** The key patterns of the locks that elect a leader, as opposed to those that protect one job. */
   leaders: ReadonlySet<string>;
-  /** True if requests and replies are released alternately. A cron job's run is claimed only once, so that reply must not pass uninspected. */
+  /**
+   * True if requests and replies are released alternately. A cron job's run is claimed only once, so that reply must
+   * not pass uninspected.
+   */
   takesTurns: boolean;
-  /** True if PostgreSQL's replies are held too. That slows each job down, so it is done only if a fault targets an SQL statement. */
+  /**
+   * True if PostgreSQL's replies are held too. That slows each job down, so it is done only if a fault targets an SQL
+   * statement.
+   */
   holdsStatements: boolean;
 }
 
-/** Jobs that take longer than this may need to renew their lock, so their commands must not be held back for the whole job. */
+/**
+ * Jobs that take longer than this may need to renew their lock, so their commands must not be held back for the whole
+ * job.
+ */
 export const LONG_JOB_THRESHOLD_MS = 2_000;
 export const INJECT_ANYWAY_AFTER_MS = 3_000;
 
-/** Whether a text is distinctive enough to identify a job in a reply. A bare number is not, because replies contain many numbers. */
+/**
+ * Whether a text is distinctive enough to identify a job in a reply. A bare number is not, because replies contain many
+ * numbers.
+ */
 const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
 
 export const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
-/** Lists the words in a request that may be its job's name. Numbers count in SQL and in Redis keys, where they are usually ids. */
+/**
+ * Lists the words in a request that may be its job's name. Numbers count in SQL and in Redis keys, where they are
+ * usually ids.
+ */
 const listPossibleJobNames = (request: Request): string[] =>
   isStatement(request)
     ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(listTextAndItsWords)
@@ -99,13 +119,16 @@ export function hasReachedFaultPoint(
 }
 
 /**
- * Whether a worker has yet to learn that it has a lock. MONITOR may report a grant late, so its time alone does not show that. But if the
- * grant's reply is held, so are those of all later commands.
+ * Whether a worker has yet to learn that it has a lock. MONITOR may report a grant late, so its time alone does not
+ * show that. But if the grant's reply is held, so are those of all later commands.
  */
 const isGrantHeld = (hold: HeldLock, held: readonly Request[], heldSinceNs: number): boolean =>
   hold.sinceNs > heldSinceNs && hold.laterCommands < held.flatMap(({ commands }) => commands).length;
 
-/** Whether a Pub/Sub subscriber has a job waiting. It sends no dequeue command, so check whether the producer has published since its traffic was paused. */
+/**
+ * Whether a Pub/Sub subscriber has a job waiting. It sends no dequeue command, so check whether the producer has
+ * published since its traffic was paused.
+ */
 export const holdsMessage = ({ profile, observation }: ProfiledTestbed, heldSinceNs: number): boolean =>
   !profile.usesKeys && observation.producedNs() > heldSinceNs;
 

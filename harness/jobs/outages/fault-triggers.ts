@@ -9,7 +9,10 @@ interface FaultTriggerOptions {
 
 /** Starts faults that the user tied to an event in `--faults`, such as the second worker's third job. */
 export interface FaultTriggers {
-  /** Registers each worker's triggers. `onTrigger` is called when a trigger's event occurs, and returns false if the fault is no longer pending. */
+  /**
+   * Registers each worker's triggers. `onTrigger` is called when a trigger's event occurs, and returns false if the
+   * fault is no longer pending.
+   */
   arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
   notify(worker: number, event: TriggerEvent): void;
 }
@@ -20,14 +23,17 @@ interface PendingTrigger extends ArmedTrigger {
   isChecking: boolean;
 }
 
-/** A pause signal may arrive after the job's side effect. It is retried on this many jobs, after which a late pause is accepted. */
+/**
+ * A pause signal may arrive after the job's side effect. It is retried on this many jobs, after which a late pause is
+ * accepted.
+ */
 const MAX_TRIES_TO_PAUSE_MID_JOB = 5;
 /** After this many failed attempts to pause a worker during a job, it is paused even if it has no job. */
 const MAX_PAUSE_ATTEMPTS = 50;
 
 /**
- * Creates the fault triggers. The user's program is paused by a signal shortly after the event, so its job may already be done. It is then
- * resumed immediately, and the fault waits for the next event.
+ * Creates the fault triggers. The user's program is paused by a signal shortly after the event, so its job may already
+ * be done. It is then resumed immediately, and the fault waits for the next event.
  */
 export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOptions): FaultTriggers {
   let waiting: PendingTrigger[] = [];
@@ -64,7 +70,8 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       for (const moment of waiting) {
         if (moment.worker !== worker || moment.event !== event) continue;
         moment.seen += 1;
-        // `nth` is 0 for a fault that targets a server instead of a worker. Forward every event for such a fault, because the fault driver does the counting.
+        // `nth` is 0 for a fault that targets a server instead of a worker. Forward every event for such a fault,
+        // because the fault driver does the counting.
         if (moment.nth === 0) onTrigger(toTriggerMessage(moment));
         else if (moment.seen < moment.nth) continue;
         else if (moment.stopHere) void stopAtWork(moment);

@@ -1,4 +1,5 @@
-// Detects files, ports and sockets that the workers use besides the test's own servers. Parallel copies of the program would conflict over them.
+// Detects files, ports and sockets that the workers use besides the test's own servers. Parallel copies of the program
+// would conflict over them.
 
 import { lstatSync } from "node:fs";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
@@ -9,7 +10,10 @@ import { sum } from "../trial/progress.ts";
 import { listProcessTree, readResidentKb } from "./machine.ts";
 
 export interface ResourceUsage {
-  /** A file, port or socket that two copies of the program would share, as a phrase such as `writes or locks /tmp/jobs.db`. Undefined if none was seen. */
+  /**
+   * A file, port or socket that two copies of the program would share, as a phrase such as
+   * `writes or locks /tmp/jobs.db`. Undefined if none was seen.
+   */
   shared: string | undefined;
   /** The resident memory of the workers and their Redis and PostgreSQL servers. */
   memoryMb: number;
@@ -31,7 +35,10 @@ const POLL_INTERVAL_MS = 50;
 /** Matches files that hold no shared state: devices, /proc, deleted files and Python's bytecode cache. */
 const IGNORED_FILE_PATTERN = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
 
-/** Starts sampling the workers' files, sockets and resource usage, and resolves with a function that stops it and returns the result. Works only on Linux. */
+/**
+ * Starts sampling the workers' files, sockets and resource usage, and resolves with a function that stops it and
+ * returns the result. Works only on Linux.
+ */
 export async function monitorResourceUsage(watched: ResourceMonitorOptions): Promise<() => Promise<ResourceUsage>> {
   const { listPids } = watched;
   const measure = async () => ({
@@ -81,15 +88,24 @@ export async function monitorResourceUsage(watched: ResourceMonitorOptions): Pro
   };
 }
 
-/** The bytes that a process and its exited children have written to disk. This reveals files that were open too briefly to be sampled. */
+/**
+ * The bytes that a process and its exited children have written to disk. This reveals files that were open too briefly
+ * to be sampled.
+ */
 const readWrittenBytes = (pid: number): number =>
   Number(/^write_bytes: (\d+)/m.exec(readProcFile(`${pid}/io`))?.[1] ?? 0);
 
-/** Whether a file was written since this time of day. The sandbox keeps writes in memory, so they do not count as bytes on disk. */
+/**
+ * Whether a file was written since this time of day. The sandbox keeps writes in memory, so they do not count as bytes
+ * on disk.
+ */
 const hasChangedSandboxFiles = (sinceMs: number): boolean =>
   listChangedFiles("/").some((path) => (lstatSync(`/${path}`, { throwIfNoEntry: false })?.ctimeMs ?? 0) >= sinceMs);
 
-/** Whether a process has a deleted file open, such as gunicorn's heartbeat file. Its disk writes are then not evidence that it shares files with other processes. */
+/**
+ * Whether a process has a deleted file open, such as gunicorn's heartbeat file. Its disk writes are then not evidence
+ * that it shares files with other processes.
+ */
 const hasDeletedFileOpen = (pid: number): boolean =>
   listOpenFiles(pid).some(({ name }) => /^\/(?!dev\/|memfd:).* \(deleted\)$/.test(name));
 
@@ -114,7 +130,10 @@ function findSharedPort(
   return undefined;
 }
 
-/** Finds a named Unix socket that the workers use. It needs `ss` from iproute2, because /proc does not show a socket's peer. */
+/**
+ * Finds a named Unix socket that the workers use. It needs `ss` from iproute2, because /proc does not show a socket's
+ * peer.
+ */
 async function findSharedUnixSocket(ofWorkers: ReadonlySet<string>): Promise<string | undefined> {
   const { stdout: table } = await runCommand("ss", ["--unix", "--all"]);
   const named = [...table.matchAll(/^u_\S+ +\S+ +\d+ +\d+ +([^*\s].*?) (\d+) +\* (\d+)/gm)];

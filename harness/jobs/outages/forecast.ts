@@ -1,19 +1,29 @@
-// Orders the fault tests of a real run and estimates their duration, for the progress line and to warn about a long run.
+// Orders the fault tests of a real run and estimates their duration, for the progress line and to warn about a long
+// run.
 import { formatNanoseconds } from "../../core/words.ts";
 import type { PlannedTrial } from "./steps.ts";
 import type { RoundSpec } from "./testbed.ts";
 
 const WORKER_STARTUP_MS = 2_000;
-/** Testing one fault runs the producer (`--start`) up to four times: before the fault, during it, and twice to check recovery. */
+/**
+ * Testing one fault runs the producer (`--start`) up to four times: before the fault, during it, and twice to check
+ * recovery.
+ */
 const PRODUCER_RUNS_PER_FAULT_TEST = 4;
 /** The user is warned if the estimated durations of all fault tests add up to more than this. */
 const LONG_RUN_WARNING_MS = 600_000;
 /** Once a long run has found a violation and has taken this long, its remaining faults are skipped. */
 const FAILED_RUN_TIME_LIMIT_MS = 210_000;
-/** When a failed run that was expected to be short stops starting trials. Rerunning each trial with a stuck job could otherwise take an hour. */
+/**
+ * When a failed run that was expected to be short stops starting trials. Rerunning each trial with a stuck job could
+ * otherwise take an hour.
+ */
 const FAILED_SHORT_RUN_TIME_LIMIT_MS = 1_200_000;
 
-/** The limit for a cron job that is on a fake clock, or was stopped by a key without a TTL. Such a key fails most trials in the same way. */
+/**
+ * The limit for a cron job that is on a fake clock, or was stopped by a key without a TTL. Such a key fails most trials
+ * in the same way.
+ */
 const FAILED_CRON_RUN_TIME_LIMIT_MS = 90_000;
 
 export function isFailedRunOverdue(elapsedMs: number, wasExpectedLong: boolean, hasCronLimit = false): boolean {
@@ -24,7 +34,10 @@ export function isFailedRunOverdue(elapsedMs: number, wasExpectedLong: boolean, 
 /** The faults that find the most bugs, and therefore run first. */
 const FAULTS_TO_TEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
 
-/** Sorts fault tests so that those that find the most bugs come first. When run in parallel, the longest come next, so that none runs alone at the end. */
+/**
+ * Sorts fault tests so that those that find the most bugs come first. When run in parallel, the longest come next, so
+ * that none runs alone at the end.
+ */
 export function orderRounds(rounds: readonly PlannedTrial[], lanes: number): PlannedTrial[] {
   const rank = ({ fault }: PlannedTrial) => [...FAULTS_TO_TEST_FIRST, fault].indexOf(fault);
   return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b.lastsMs - a.lastsMs : 0));
@@ -37,7 +50,8 @@ interface DurationEstimateInputs {
 }
 
 /**
- * Estimates the remaining time for these rounds, given how many run in parallel. Infinite once a round has taken twice its estimate.
+ * Estimates the remaining time for these rounds, given how many run in parallel. Infinite once a round has taken twice
+ * its estimate.
  * @param rounds `beganMs` is a `performance.now()` time, and absent if the round has not begun
  */
 export function estimateRemainingMs(
@@ -54,7 +68,10 @@ export function estimateRemainingMs(
   return Math.max(...busyMs);
 }
 
-/** Warns how long the rounds will take, and says how to shorten them. Returns undefined for a short run or a single round. */
+/**
+ * Warns how long the rounds will take, and says how to shorten them. Returns undefined for a short run or a single
+ * round.
+ */
 export function describeLongRun(steps: readonly RoundSpec[], pace: DurationEstimateInputs): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));

@@ -12,7 +12,9 @@ import { parseFault, type RealTestbed, until } from "./testbed.ts";
 export const POLL_MS = 20;
 /** How long it may take for a line that a worker prints to reach Holdfast. */
 export const MAX_STDOUT_LAG_MS = 300;
-/** Extra time to wait for a stepped job's side effect. On a busy machine, a job may take many times longer than usual. */
+/**
+ * Extra time to wait for a stepped job's side effect. On a busy machine, a job may take many times longer than usual.
+ */
 const EXTRA_EFFECT_WAIT_MS = 5_000;
 /** Only this many round trips restart the wait for the side effect, because an idle worker may poll forever. */
 const MAX_AWAITED_ROUND_TRIPS = 40;
@@ -111,7 +113,10 @@ export class HeldWorker {
     await Promise.all([this.requests.open(), this.statements?.open(), this.replies.open()]);
   }
 
-  /** Suspends the worker and drops its paused requests, so that they do not reach a server after the worker has been killed. */
+  /**
+   * Suspends the worker and drops its paused requests, so that they do not reach a server after the worker has been
+   * killed.
+   */
   async dropRequests(): Promise<void> {
     const { testbed } = this.targeting;
     const id = `drop-${this.worker}`;
@@ -122,8 +127,8 @@ export class HeldWorker {
   }
 
   /**
-   * Lets the job run up to its side effect, but holds back the acknowledgement that follows. Each request is forwarded as soon as it is clear
-   * that no side effect preceded it, because the job's lease keeps running.
+   * Lets the job run up to its side effect, but holds back the acknowledgement that follows. Each request is forwarded
+   * as soon as it is clear that no side effect preceded it, because the job's lease keeps running.
    */
   async advanceToEffect(): Promise<SteppedEffect> {
     const others = this.listPossibleAuthors();
@@ -136,8 +141,8 @@ export class HeldWorker {
   }
 
   /**
-   * Lists the running workers whose effects could be taken for this worker's, because a row or a line in a file does not name its author.
-   * The run of a cron job has only one worker, which claimed it.
+   * Lists the running workers whose effects could be taken for this worker's, because a row or a line in a file does
+   * not name its author. The run of a cron job has only one worker, which claimed it.
    */
   private listPossibleAuthors(): FaultWorker[] {
     const { plan, profile, workers, ticker } = this.targeting.testbed;
@@ -180,8 +185,8 @@ export class HeldWorker {
   }
 
   /**
-   * Forwards the worker's paused requests, unless its job may be done. The process is suspended meanwhile, or it could finish and acknowledge
-   * the job between the check and the forwarding.
+   * Forwards the worker's paused requests, unless its job may be done. The process is suspended meanwhile, or it could
+   * finish and acknowledge the job between the check and the forwarding.
    */
   private async forwardRequestsUnless(mayBeDone: () => boolean, gate: TrafficGate): Promise<void> {
     const { observation } = this.targeting.testbed;

@@ -11,9 +11,15 @@ import { isStatement, type SentStatement } from "../record/statements.ts";
 /** Stores the workers' database commands, so that a report can show those that concern a lost or duplicated job. */
 interface JobCommandLog {
   note(request: Request): void;
-  /** Returns the commands that mention these jobs, as events. The side effects of finished jobs (`effects`) show how job ids appear in Redis. */
+  /**
+   * Returns the commands that mention these jobs, as events. The side effects of finished jobs (`effects`) show how job
+   * ids appear in Redis.
+   */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
-  /** Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains its name. */
+  /**
+   * Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains
+   * its name.
+   */
   listWrites(
     tick: TrackedJob,
     fromNs: number,
@@ -22,7 +28,10 @@ interface JobCommandLog {
   ): HistoryEvent[];
   /** Lists the jobs that were seen being enqueued or dequeued, but produced none of the given side effects. */
   undone(effects: readonly HistoryEvent[]): string[];
-  /** Lists the ids of the jobs that workers fetched from tables, in both spellings: that of the row (`7`) and that of the side effect (`/letters/7`). */
+  /**
+   * Lists the ids of the jobs that workers fetched from tables, in both spellings: that of the row (`7`) and that of
+   * the side effect (`/letters/7`).
+   */
   fetchedAsRows(effects: readonly HistoryEvent[]): string[];
 }
 
@@ -138,7 +147,10 @@ const isDequeue = (request: Request): boolean =>
 /** Whether a worker has changed data or locked a row. A refused claim changes nothing, and its reply is nil or 0. */
 const isEnqueue = (request: Request): boolean => request.worker === 0 && storesOrMovesData(request);
 
-/** Presents an enqueue command's arguments as if they were its reply, so that the code that finds job ids in dequeue replies works for it too. */
+/**
+ * Presents an enqueue command's arguments as if they were its reply, so that the code that finds job ids in dequeue
+ * replies works for it too.
+ */
 const treatArgumentsAsReply = (added: Request): Request => ({
   ...added,
   texts: added.commands.flatMap(({ values }) => values),
@@ -147,7 +159,8 @@ const treatArgumentsAsReply = (added: Request): Request => ({
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
 function toStoredJobName(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
   const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
-  // When shortening a job's name to find it in Redis, never drop a part that contains a number, because that number may be the job id.
+  // When shortening a job's name to find it in Redis, never drop a part that contains a number, because that number may
+  // be the job id.
   const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
   return [job, ...parts].find((part) => byWord.has(part)) ?? job;
 }
@@ -165,7 +178,8 @@ function findJobNamePosition(fetches: readonly Request[], done: ReadonlySet<stri
     ),
   );
   const places = [...Map.groupBy(named, ({ place }) => String(place)).values()];
-  // Score each position by its distinct values. Other numbers in a reply, such as an attempt count, can look like job ids too, but they repeat.
+  // Score each position by its distinct values. Other numbers in a reply, such as an attempt count, can look like job
+  // ids too, but they repeat.
   const different = (all: typeof named) => new Set(all.map(({ word }) => word)).size;
   const most = places.toSorted((a, b) => different(b) - different(a))[0] ?? [];
   return 2 * different(most) > fetches.length ? most[0]?.place : undefined;
@@ -194,7 +208,10 @@ function indexByWord(noted: readonly Request[]): Map<string, Request[]> {
   return byWord;
 }
 
-/** A placeholder for the field name of a job id that is the entire Redis value, such as `7`, unlike `invoice` in `{"invoice":7}`. */
+/**
+ * A placeholder for the field name of a job id that is the entire Redis value, such as `7`, unlike `invoice` in
+ * `{"invoice":7}`.
+ */
 const UNNAMED_FIELD_PLACEHOLDER = "=";
 
 /** Lists the field names that precede a job's name in a text, such as `invoice` in `{"invoice":7}`. */
@@ -217,8 +234,8 @@ function findJobIdField(names: readonly string[], withWord: (word: string) => re
 }
 
 /**
- * Lists the strings that identify a job in Redis. Job `7` may appear as the list element `{"invoice":7}`, as a stream entry id, or as the key
- * of the hash that stores it.
+ * Lists the strings that identify a job in Redis. Job `7` may appear as the list element `{"invoice":7}`, as a stream
+ * entry id, or as the key of the hash that stores it.
  */
 function listJobAliases(job: string, label: string | undefined, requests: readonly Request[]): Set<string> {
   const carries = (text: string) => label !== undefined && listFieldNamesOfValue(text, job).includes(label);
@@ -236,13 +253,17 @@ function listJobAliases(job: string, label: string | undefined, requests: readon
     );
     return [...sent, texts[index] ?? "", ...(entry === undefined ? [] : [entry]), ...asked];
   });
-  // A job id such as `order-7` is distinctive enough to search for in any command. A bare number is used only if no field name for it is known.
+  // A job id such as `order-7` is distinctive enough to search for in any command. A bare number is used only if no
+  // field name for it is known.
   return new Set([...names, ...(label === undefined || !/^\d+$/.test(job) ? [job] : [])]);
 }
 
 const replyHasJob = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
 
-/** Whether a Redis command or its reply mentions this job. A Lua script's keys are not searched for the job's number, as the queue's internal ids look the same. */
+/**
+ * Whether a Redis command or its reply mentions this job. A Lua script's keys are not searched for the job's number, as
+ * the queue's internal ids look the same.
+ */
 const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
   replyHasJob(request, names) ||
   request.commands.some(

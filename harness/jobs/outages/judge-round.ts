@@ -1,4 +1,5 @@
-// Computes a preliminary verdict after each fault test, to decide whether to stop or to rerun the test. The final verdict is computed later from all events.
+// Computes a preliminary verdict after each fault test, to decide whether to stop or to rerun the test. The final
+// verdict is computed later from all events.
 import { journalPath } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
 import { checkNameOfViolationKind } from "../../results/tested.ts";
@@ -25,9 +26,15 @@ export interface RoundVerdict {
   /** True if something went wrong even in the fault-free run, but an overloaded machine may have caused it. */
   isBaselineInconclusive: boolean;
   violations: number;
-  /** The number of violations that are neither in the known-findings file nor known library bugs. Only these stop a run with `--bail`. */
+  /**
+   * The number of violations that are neither in the known-findings file nor known library bugs. Only these stop a run
+   * with `--bail`.
+   */
   newViolations: number;
-  /** True if the failures suggest that copies of the program, which test different faults in parallel, interfered with each other. */
+  /**
+   * True if the failures suggest that copies of the program, which test different faults in parallel, interfered with
+   * each other.
+   */
   showsSharing: boolean;
   dependsOnLoad: boolean;
   hasMissingWork: boolean;
@@ -38,7 +45,10 @@ export interface RoundVerdict {
 
 const CPU_LOAD_ASSUMPTIONS = ["machine-stalls", "busy-machine"];
 
-/** Computes the verdict of one fault test (a round), together with the fault-free run. Known findings and known library bugs do not count as new violations. */
+/**
+ * Computes the verdict of one fault test (a round), together with the fault-free run. Known findings and known library
+ * bugs do not count as new violations.
+ */
 export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round: number): Promise<RoundVerdict> {
   const journals = [...new Set([1, round])].map((each) => journalPath(folder, each, 0, "app"));
   const rounds = parseRounds(plan, (await readHistoryFiles(journals, false)).armRounds);
@@ -57,7 +67,8 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   return {
     isLockedOut,
     showsSharing: suggestsSharedState(record),
-    // A lost job or missed deadline may be due to CPU load, so it must be confirmed without parallel tests. An observed failure, such as a duplicate, need not be.
+    // A lost job or missed deadline may be due to CPU load, so it must be confirmed without parallel tests. An observed
+    // failure, such as a duplicate, need not be.
     dependsOnLoad:
       violations.length > 0
         ? !isLockedOut && violations.every((harm) => isLostOrLate(harm) && own.includes(harm))
@@ -83,7 +94,10 @@ function listCpuLoadAssumptions(plan: AppPlan, rounds: readonly ParsedRound[]): 
 const isLostOrLate = ({ kind, property, incidents }: FailureWithEvents<ViolationReport>): boolean =>
   kind === "lost" || property === "recovery" || incidents?.[0]?.check === "answers";
 
-/** Whether parallel copies of the program seem to share state: this one failed before any fault, or executed a job that was never submitted to it. */
+/**
+ * Whether parallel copies of the program seem to share state: this one failed before any fault, or executed a job that
+ * was never submitted to it.
+ */
 function suggestsSharedState({ rounds: [, round], incidents, ledger }: RunRecord): boolean {
   if (!round) return false;
   const faultNs = round.faults[0]?.startNs ?? Number.POSITIVE_INFINITY;

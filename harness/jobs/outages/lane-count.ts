@@ -16,7 +16,10 @@ interface ParallelismInputs {
   rounds: number;
 }
 
-/** The memory budget for all parallel copies of the program. Within a total of 2 GB, it leaves room for Holdfast and for any producer commands. */
+/**
+ * The memory budget for all parallel copies of the program. Within a total of 2 GB, it leaves room for Holdfast and for
+ * any producer commands.
+ */
 const MEMORY_BUDGET_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_PARALLEL_ROUNDS = 8;
 const ISOLATION_ASSUMPTION = "separate-trials";

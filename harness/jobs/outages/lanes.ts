@@ -1,4 +1,5 @@
-// A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so several sets allow parallel tests.
+// A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so
+// several sets allow parallel tests.
 
 import { reservePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
@@ -9,11 +10,16 @@ import type { Outside } from "./outside.ts";
 import type { RoundOptions } from "./round-resources.ts";
 import { type AppServerOptions, DEFAULT_REDIS_PORT, openAppServers } from "./servers.ts";
 
-/** The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them. */
+/**
+ * The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them.
+ */
 export type ServerEnvironment = Pick<RoundOptions, "plan" | "environment" | "database"> &
   Pick<AppServerOptions, "gateway" | "clock">;
 
-/** The options for starting Redis and PostgreSQL for parallel tests. The first test uses the database, clock and supervisor given here, and others get new ones. */
+/**
+ * The options for starting Redis and PostgreSQL for parallel tests. The first test uses the database, clock and
+ * supervisor given here, and others get new ones.
+ */
 export interface ServerSetOptions
   extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
     ServerEnvironment {
@@ -28,8 +34,9 @@ export type ServerSet = ServerEnvironment &
 type RunningServerSet = ServerSet & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
 
 /**
- * Whether a server set must be replaced after a clock jump. Its rows have future timestamps, so its clock cannot go back, and a clock that is
- * ahead breaks programs such as gunicorn. A private network keeps its set, because it has room for only one PostgreSQL.
+ * Whether a server set must be replaced after a clock jump. Its rows have future timestamps, so its clock cannot go
+ * back, and a clock that is ahead breaks programs such as gunicorn. A private network keeps its set, because it has
+ * room for only one PostgreSQL.
  */
 const hasIrreversibleClockJump = ({ plan, clock, gateway }: ServerSet): boolean =>
   clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
@@ -48,7 +55,10 @@ export class ServerSetPool {
     this.options = options;
   }
 
-  /** Runs `work` on a free set of servers, starting one if needed. The one set that listens on hard-coded ports such as 6379 is preferred. */
+  /**
+   * Runs `work` on a free set of servers, starting one if needed. The one set that listens on hard-coded ports such as
+   * 6379 is preferred.
+   */
   async use<Result>(work: (lane: ServerSet) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
     this.busy.add(lane);
@@ -81,7 +91,8 @@ export class ServerSetPool {
     const number = this.closers.push(closers);
     const own = { ...this.options };
     if (number > 1) {
-      // Give each set of servers its own process group, because each fault test ends by killing the leftover processes in its group.
+      // Give each set of servers its own process group, because each fault test ends by killing the leftover processes
+      // in its group.
       const supervisor = { ...own.supervisor, group: number };
       const { close, ...surroundings } = await own.openForLane(supervisor);
       closers.push(close);

@@ -32,7 +32,8 @@ export function trackLastCommands(
     note(request) {
       if (request.value === "null" && request.commands.some(isBlocking)) return;
       repliesNs.set(request.worker, request.atNs);
-      // Do not record a query that matched no rows as the worker's last command, because many workers keep polling the queue while they run a job.
+      // Do not record a query that matched no rows as the worker's last command, because many workers keep polling the
+      // queue while they run a job.
       if (isStatement(request) && request.value === "null") return;
       if (!isIdlePoll(request) || request.commands[0]?.name === "GET") latest.set(processOf(request), request);
     },

@@ -1,16 +1,23 @@
-// Detects a known bug of some queue libraries: after reconnecting, a worker keeps sending heartbeats but never asks for a job.
+// Detects a known bug of some queue libraries: after reconnecting, a worker keeps sending heartbeats but never asks for
+// a job.
 import { QUEUES } from "../../service/queues/queues.ts";
 import { processOf } from "../../service/record/events.ts";
 import type { Recorder } from "../../service/record/recorder.ts";
 
-/** A worker counts as stuck after this many heartbeats without asking for a job. Counting heartbeats, unlike a timeout, is not affected by a busy machine. */
+/**
+ * A worker counts as stuck after this many heartbeats without asking for a job. Counting heartbeats, unlike a timeout,
+ * is not affected by a busy machine.
+ */
 const MAX_HEARTBEATS_WITHOUT_POLL = 2;
 
 const KNOWN_RECONNECT_BUGS = QUEUES.flatMap(({ name, reconnectDefect }) =>
   reconnectDefect ? { queue: name, ...reconnectDefect } : [],
 );
 
-/** Detects workers that reconnect but never ask for a job. Call the returned function with each command that Redis has answered. */
+/**
+ * Detects workers that reconnect but never ask for a job. Call the returned function with each command that Redis has
+ * answered.
+ */
 export function detectStoppedPolling(
   recorder: Pick<Recorder, "now" | "incarnationOf" | "noteWorker">,
 ): (worker: number, words: readonly string[]) => void {

@@ -18,7 +18,10 @@ interface MonitoredWorker {
   listServing(sinceNs: number): number[];
 }
 
-/** Records event-loop stalls and the time that the run's processes wait for a CPU. Either can make a missed deadline inconclusive. */
+/**
+ * Records event-loop stalls and the time that the run's processes wait for a CPU. Either can make a missed deadline
+ * inconclusive.
+ */
 export function monitorCpuStalls(
   journal: Journal,
   recorder: Recorder,
@@ -34,7 +37,8 @@ export function monitorCpuStalls(
     if (loopDelayMaxMs > MIN_LOOP_STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
   }, STALL_POLL_MS);
 
-  // Monitor this test's processes and Holdfast itself, which proxies their HTTP and SQL. Skip the processes of tests that run in parallel.
+  // Monitor this test's processes and Holdfast itself, which proxies their HTTP and SQL. Skip the processes of tests
+  // that run in parallel.
   const isOwn = ({ pid }: { pid: number }) => (readProcessGroupTag(pid, runId) ?? group) === group;
   const listOwn = () => [
     process.pid,

@@ -1,4 +1,5 @@
-// Tests a cron job whose scheduled runs (ticks) are too far apart to wait for. Before each, it stops the workers, advances a fake clock, and restarts them.
+// Tests a cron job whose scheduled runs (ticks) are too far apart to wait for. Before each, it stops the workers,
+// advances a fake clock, and restarts them.
 
 import { hasRunnableThread } from "../../core/process-state.ts";
 import { measureSlowdown, waitUntil } from "../../service/clock.ts";
@@ -44,7 +45,10 @@ export interface CronRunResult {
   requests: Request[];
 }
 
-/** Advances the fake clock to shortly before the cron job is due, and returns the ms that remain. Call this before the workers start. */
+/**
+ * Advances the fake clock to shortly before the cron job is due, and returns the ms that remain. Call this before the
+ * workers start.
+ */
 export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: CronJobProfile | undefined): number {
   const leadMs = tickProfile?.leadMs ?? plan.startWithinMs ?? MIN_STARTUP_MS * measureSlowdown();
   const tickMs = findNextTick(findTimetable(plan)!, Math.max(clock.nowMs(), tickProfile?.endMs ?? 0) + leadMs);
@@ -52,10 +56,16 @@ export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: C
   return leadMs;
 }
 
-/** Drives a cron job through its scheduled runs (ticks) on a fake clock. For each, call `approach`, inject any faults, and call `finish`. */
+/**
+ * Drives a cron job through its scheduled runs (ticks) on a fake clock. For each, call `approach`, inject any faults,
+ * and call `finish`.
+ */
 export class TickRunner {
   readonly ticker: Ticker;
-  /** The cron job's timing, as measured without faults. The time allowed for worker start-up grows if the machine slows down. */
+  /**
+   * The cron job's timing, as measured without faults. The time allowed for worker start-up grows if the machine slows
+   * down.
+   */
   readonly tickProfile: CronJobProfile;
   private readonly testbed: CronTestbed;
   private readonly clock: MovedClock;
@@ -80,7 +90,10 @@ export class TickRunner {
     });
   }
 
-  /** Waits until just before the cron job is next due. If the workers did not start in time for that run, moves on to a later one. */
+  /**
+   * Waits until just before the cron job is next due. If the workers did not start in time for that run, moves on to a
+   * later one.
+   */
   async approach(): Promise<Tick> {
     const { testbed, ticker, tickProfile } = this;
     for (;;) {
@@ -91,7 +104,8 @@ export class TickRunner {
       const becameIdle = await this.waitUntilIdle(readyByNs);
       const hasHadLead = nsToMs(tick.dueNs - this.startedNs) > tickProfile.leadMs - MIN_STARTUP_MS;
       await testbed.clock.sleep(Math.max(0, nsToMs(readyByNs - testbed.recorder.now())));
-      // Test this cron run if the workers finished starting (became idle) in time, or already had the maximum start-up time, since some programs are never idle.
+      // Test this cron run if the workers finished starting (became idle) in time, or already had the maximum start-up
+      // time, since some programs are never idle.
       if (hasHadLead && (becameIdle || !this.lengthenLead())) return tick;
       await this.waitUntilIdle(Math.min(readyByNs + msToNs(tickProfile.leadMs), this.findLastNs(tick)));
       await this.finish(tick, 0);
@@ -117,7 +131,10 @@ export class TickRunner {
     return { tick, effects, requests: this.requests.splice(0) };
   }
 
-  /** Lets the cron job run once without faults. If no worker reacts, they may have started too late, so it tries a later run with more start-up time. */
+  /**
+   * Lets the cron job run once without faults. If no worker reacts, they may have started too late, so it tries a later
+   * run with more start-up time.
+   */
   async play(): Promise<CronRunResult> {
     for (;;) {
       const played = await this.finish(await this.approach());
@@ -132,7 +149,9 @@ export class TickRunner {
     this.testbed.recorder.mark("tick-over", { dueNs, counts });
   }
 
-  /** Starts the workers earlier before future cron runs. Returns false if they already get the maximum start-up time. */
+  /**
+   * Starts the workers earlier before future cron runs. Returns false if they already get the maximum start-up time.
+   */
   lengthenLead(): boolean {
     if (this.tickProfile.leadMs >= MAX_STARTUP_MS) return false;
     this.tickProfile.leadMs = Math.min(STARTUP_BACKOFF_FACTOR * this.tickProfile.leadMs, MAX_STARTUP_MS);
@@ -165,7 +184,10 @@ export class TickRunner {
     this.startedNs = testbed.recorder.now();
   }
 
-  /** Waits until no worker thread is running or waiting for a CPU. Resolves with false if that does not happen by `endNs`. */
+  /**
+   * Waits until no worker thread is running or waiting for a CPU. Resolves with false if that does not happen by
+   * `endNs`.
+   */
   private waitUntilIdle(endNs: number): Promise<boolean> {
     const { clock, recorder } = this.testbed;
     let idlePolls = 0;
@@ -182,7 +204,10 @@ export class TickRunner {
     return requests.some((request) => request.atNs >= tick.opensNs && isTry(request));
   }
 
-  /** Whether restarting the workers now would leave a lock that blocks the next cron run. A key with a multi-digit number is assumed to be for one run only. */
+  /**
+   * Whether restarting the workers now would leave a lock that blocks the next cron run. A key with a multi-digit
+   * number is assumed to be for one run only.
+   */
   private hasOpenLock({ opensNs }: Tick): boolean {
     const { testbed, ticker } = this;
     const open = listLockHolds(testbed.recorder.events).filter(

@@ -21,14 +21,22 @@ const MAX_RECORDED_KEYS_WITHOUT_TTL = 500;
 /** Matches the first line of an error message. Indented lines are continuations, such as stack frames. */
 const ERROR_LINE = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
 
-/** Observes the workers from outside: their output, job side effects, HTTP responses, Redis commands and SQL statements. */
+/**
+ * Observes the workers from outside: their output, job side effects, HTTP responses, Redis commands and SQL statements.
+ */
 export interface Observation {
   effects: EffectObserver;
   periodicCommands: PeriodicCommands;
-  /** Detects a misconfiguration in which the producer and the workers use different Redis keys. Undefined in runs with faults, and if finished jobs can be observed directly. */
+  /**
+   * Detects a misconfiguration in which the producer and the workers use different Redis keys. Undefined in runs with
+   * faults, and if finished jobs can be observed directly.
+   */
   sharedKeys: QueueMismatchDetector | undefined;
   readLine(worker: number, line: string): void;
-  /** Marks the start of job submission. Side effects before this call are ignored, because they come from jobs that a previous run left in a database. */
+  /**
+   * Marks the start of job submission. Side effects before this call are ignored, because they come from jobs that a
+   * previous run left in a database.
+   */
   startAdding(): void;
   /** The Redis commands, by name and key pattern, that workers sent before any job was submitted. */
   readonly idleKinds: ReadonlySet<string>;
@@ -42,11 +50,16 @@ export interface Observation {
   /** Whether any worker has shown a sign of receiving a job since job submission began. */
   hasReceived(): boolean;
   lastError(): string | undefined;
-  /** Calls back for each request of a worker, when Redis or PostgreSQL has replied. Returns a function that stops this. */
+  /**
+   * Calls back for each request of a worker, when Redis or PostgreSQL has replied. Returns a function that stops this.
+   */
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
-  /** Marks workers that are waiting in a blocking read, such as BLPOP, as ready for jobs. They send nothing meanwhile, so they would otherwise look stuck. */
+  /**
+   * Marks workers that are waiting in a blocking read, such as BLPOP, as ready for jobs. They send nothing meanwhile,
+   * so they would otherwise look stuck.
+   */
   noteBlocked(): Promise<void>;
   /** Lists the jobs that were seen in Redis, but never produced their side effect. */
   undone(): string[];
@@ -148,7 +161,8 @@ function recordEffect(
 ): void {
   recorder.noteEffect(effect, worker);
   profiler?.noteEffect(worker);
-  // Fire the faults that wait for this worker's side effect. If the worker is unknown (0), as for a line in a file, notify all workers' triggers.
+  // Fire the faults that wait for this worker's side effect. If the worker is unknown (0), as for a line in a file,
+  // notify all workers' triggers.
   for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.notify(one, "effect");
 }
 
@@ -214,7 +228,8 @@ function listServingPids(
   worker: number,
   sinceNs: number,
 ): number[] {
-  // Holdfast's own process proxies SQL and HTTP, so it can delay a worker that uses them. Redis commands go through a separate proxy process.
+  // Holdfast's own process proxies SQL and HTTP, so it can delay a worker that uses them. Redis commands go through a
+  // separate proxy process.
   const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests" || plan.hasStubs === true;
   const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
   if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;

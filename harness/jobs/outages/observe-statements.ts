@@ -10,7 +10,10 @@ import type { AppServers } from "./servers.ts";
 export interface StatementObserver {
   /** Whether a side effect comes from a job that an earlier fault test left in the database, and so must be ignored. */
   isLeftOver(effect: string): boolean;
-  /** Remembers the jobs that may remain in the database, so that a later fault test ignores them if they are redelivered. */
+  /**
+   * Remembers the jobs that may remain in the database, so that a later fault test ignores them if they are
+   * redelivered.
+   */
   finish(jobs: () => readonly string[]): void;
   close(): void;
 }

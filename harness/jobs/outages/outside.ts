@@ -1,4 +1,5 @@
-// The stubs and source lines of the timed trials. One set serves all parallel trials, because a private network has each port only once.
+// The stubs and source lines of the timed trials. One set serves all parallel trials, because a private network has
+// each port only once.
 import { importTypeScript } from "../../core/load-module.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { Instruments, type ProcessInstruments } from "../../service/host/instruments.ts";

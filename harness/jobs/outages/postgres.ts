@@ -1,5 +1,5 @@
-// Routes each worker's PostgreSQL connections through the fault proxy, so that network faults apply to them. The path is: worker, its own
-// gateway port, its own proxy listener, the tunnel's exit, PostgreSQL.
+// Routes each worker's PostgreSQL connections through the fault proxy, so that network faults apply to them. The path
+// is: worker, its own gateway port, its own proxy listener, the tunnel's exit, PostgreSQL.
 
 import net from "node:net";
 import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
@@ -17,10 +17,15 @@ import { createStatementReader, type Statement } from "../record/statements.ts";
 
 export interface ProxiedPostgres {
   node: string;
-  /** The PostgreSQL port for each client. Index 0 is for the producer and `--check`, which get no faults; the rest are the workers'. */
+  /**
+   * The PostgreSQL port for each client. Index 0 is for the producer and `--check`, which get no faults; the rest are
+   * the workers'.
+   */
   ports: readonly string[];
   restart: FaultDefinition;
-  /** Calls back for each statement of a worker, before its reply reaches the proxy. Returns a function that stops this. */
+  /**
+   * Calls back for each statement of a worker, before its reply reaches the proxy. Returns a function that stops this.
+   */
   onStatement(listener: StatementListener): () => void;
   /** The ids of jobs from earlier fault tests whose rows may still be in this database. */
   earlierJobs: Set<string>;
@@ -28,7 +33,10 @@ export interface ProxiedPostgres {
 
 type StatementListener = (worker: number, statement: Statement) => void;
 
-/** Puts PostgreSQL behind the fault proxy. The fourth argument lists the clients' names at the proxy: first the producer's, then each worker's. */
+/**
+ * Puts PostgreSQL behind the fault proxy. The fourth argument lists the clients' names at the proxy: first the
+ * producer's, then each worker's.
+ */
 export async function proxyPostgres(
   gateway: Gateway,
   proxy: FaultProxy,

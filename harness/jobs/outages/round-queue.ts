@@ -1,10 +1,14 @@
-// Schedules the rounds of a run, each of which tests faults on fresh workers. Rounds run in parallel, and are rerun alone if that may have affected them.
+// Schedules the rounds of a run, each of which tests faults on fresh workers. Rounds run in parallel, and are rerun
+// alone if that may have affected them.
 import { HarnessError } from "../../core/errors.ts";
 import type { RoundVerdict } from "./judge-round.ts";
 import type { RoundSpec } from "./testbed.ts";
 
 export interface PlannedRound {
-  /** The number of this fault test, from 2, because 1 is the fault-free run. A test that is rerun in isolation keeps its number. */
+  /**
+   * The number of this fault test, from 2, because 1 is the fault-free run. A test that is rerun in isolation keeps its
+   * number.
+   */
   round: number;
   step: RoundSpec;
   /** The attempt number, from 1. A fault test is retried if its fault did not interrupt a running job. */
@@ -21,7 +25,10 @@ export type RoundOutcome = Pick<
 };
 
 export interface RoundQueueOptions {
-  /** Runs one fault test on a free set of servers, and returns its verdict. Calls `onStarted` when the workers are ready. */
+  /**
+   * Runs one fault test on a free set of servers, and returns its verdict. Calls `onStarted` when the workers are
+   * ready.
+   */
   play(planned: PlannedRound, signal: AbortSignal, onStarted: () => void): Promise<RoundOutcome>;
   discard(round: number): void;
   /** The `--bail` option: stop at the first violation, and abort any fault tests that are still running in parallel. */
@@ -41,7 +48,10 @@ export class RoundQueue {
   /** The names of the fault tests that failed when run in parallel with others, but passed when rerun alone. */
   readonly unconfirmed: string[] = [];
   private readonly suspects = new Set<RoundSpec>();
-  /** The name of a fault test whose failure suggests that parallel copies of the program interfere with each other, if any. */
+  /**
+   * The name of a fault test whose failure suggests that parallel copies of the program interfere with each other, if
+   * any.
+   */
   disturbed: string | undefined;
   private readonly options: RoundQueueOptions;
   private lastRound = 1;
@@ -68,7 +78,10 @@ export class RoundQueue {
     return this.waiting.length > 0 && !signal.aborted && !(this.violations > 0 && (bail || isOverdue()));
   }
 
-  /** Adds a finished fault test's violations to the total. Returns a retry of the test if its fault did not interrupt a job. */
+  /**
+   * Adds a finished fault test's violations to the total. Returns a retry of the test if its fault did not interrupt a
+   * job.
+   */
   private keep({ step, tries, confirms }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
     // The parallel round stays if this one passes, because its observed failure is a fact.
     if (confirms === undefined) this.violations += newViolations;
@@ -108,7 +121,8 @@ export class RoundQueue {
     this.waiting.unshift(...this.alone.sort((a, b) => a.round - b.round));
     if (this.disturbed === undefined || this.options.signal.aborted) return;
 
-    // Discard the results of all parallel tests, even those that passed, because state that they shared can also hide a bug.
+    // Discard the results of all parallel tests, even those that passed, because state that they shared can also hide a
+    // bug.
     this.options.tell(explainSequentialRerun(this.disturbed));
     for (let round = 2; round <= this.lastRound; round++) this.options.discard(round);
     this.waiting = all;
@@ -118,7 +132,8 @@ export class RoundQueue {
   private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
     const { play, discard, tell, bail, isOverdue, signal } = this.options;
     const { name } = planned.step;
-    // Treat a usage error as interference between parallel tests. If the error is genuine, it recurs when the test is rerun alone.
+    // Treat a usage error as interference between parallel tests. If the error is genuine, it recurs when the test is
+    // rerun alone.
     const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
       error instanceof HarnessError ? undefined : Promise.reject(error),
     );

@@ -72,13 +72,19 @@ export interface RoundPhase {
 
 const REQUEST_TIMEOUT_MS = { baseline: 60_000, least: 5_000 };
 
-/** Chooses the timeout for Holdfast's HTTP requests: long enough for the slowest job, and to observe a response that misses `--answer-within`. */
+/**
+ * Chooses the timeout for Holdfast's HTTP requests: long enough for the slowest job, and to observe a response that
+ * misses `--answer-within`.
+ */
 function chooseRequestTimeoutMs({ plan, profile }: RoundOptions): number {
   if (!profile) return REQUEST_TIMEOUT_MS.baseline;
   return Math.max(3 * profile.paceMs, 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
 }
 
-/** Opens and owns what one round needs: its journal, observers, workers and load. `close` ends whichever of them were opened. */
+/**
+ * Opens and owns what one round needs: its journal, observers, workers and load. `close` ends whichever of them were
+ * opened.
+ */
 export class RoundResources {
   readonly options: RoundOptions;
   readonly step: RoundSpec;
@@ -307,7 +313,10 @@ export class RoundResources {
   }
 }
 
-/** Records a failover that Sentinel started by itself, for example on a busy machine. It can lose writes, just like an injected one. */
+/**
+ * Records a failover that Sentinel started by itself, for example on a busy machine. It can lose writes, just like an
+ * injected one.
+ */
 function recordFailover(journal: Journal, former: string): void {
   const effects = { server: "gone", takesKeys: "failover" } as const;
   const named = { id: `failover-${journal.now()}`, name: "sentinel-failover", target: former, params: {} };

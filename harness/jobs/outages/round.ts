@@ -34,14 +34,15 @@ const CLEANUP_GRACE_MS = 1_000;
 const MAX_LOST_JOBS = 1_000;
 
 /**
- * Runs one round, and writes its events to a journal file. It starts new workers on an empty Redis, runs the trial and the user's check, stops
- * the workers, and records the commands of failed jobs.
+ * Runs one round, and writes its events to a journal file. It starts new workers on an empty Redis, runs the trial and
+ * the user's check, stops the workers, and records the commands of failed jobs.
  * @throws UsageError if the program cannot be tested
  */
 export async function playRound(options: RoundOptions, step: RoundSpec): Promise<PlayedRound> {
   const { plan, profile, servers } = options;
   await servers.empty();
-  // Reset the fake clock to real time, unless there is a PostgreSQL: its rows survive the round, and their timestamps must not lie in the future.
+  // Reset the fake clock to real time, unless there is a PostgreSQL: its rows survive the round, and their timestamps
+  // must not lie in the future.
   if (!servers.postgres && !findTimetable(plan)) servers.clock?.set(Date.now());
   const resources = new RoundResources(options, step);
   try {
@@ -144,7 +145,10 @@ async function finishRound(
   return { again: played.again, facts };
 }
 
-/** Stops the workers, and resolves with true if one exceeded its grace period. Workers that are stuck, or known to ignore SIGTERM, get only a short one. */
+/**
+ * Stops the workers, and resolves with true if one exceeded its grace period. Workers that are stuck, or known to
+ * ignore SIGTERM, get only a short one.
+ */
 async function endWorkers({ workers, profile, observation }: RealTestbed, areHealthy: boolean): Promise<boolean> {
   let isInTime = true;
   if (areHealthy && !profile?.ignoresSigterm) isInTime = await workers.stop();
@@ -154,7 +158,8 @@ async function endWorkers({ workers, profile, observation }: RealTestbed, areHea
 }
 
 /**
- * Records the commands of duplicated and lost jobs. If effects are only counted, lost jobs are identified from Redis traffic.
+ * Records the commands of duplicated and lost jobs. If effects are only counted, lost jobs are identified from Redis
+ * traffic.
  * @param baselineUndone the jobs in the baseline's first batch that had no effect
  */
 function recordFailedJobs({ plan, profile, recorder, observation }: RealTestbed, baselineUndone: string[]): void {

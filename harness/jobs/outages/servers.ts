@@ -58,7 +58,10 @@ export interface AppServers {
   /** Whether Redis uses the fake wall clock too. */
   followsClock: boolean;
   stored: QueueInspector;
-  /** The environment variables with a worker's server addresses. Worker 0 means the producer and `--check`, which bypass the proxy if the topology allows. */
+  /**
+   * The environment variables with a worker's server addresses. Worker 0 means the producer and `--check`, which bypass
+   * the proxy if the topology allows.
+   */
   variablesOf(worker: number): Record<string, string>;
   /** Also serves Redis at this port, for programs with a hard-coded port. */
   serveAt(port: number): Promise<void>;
@@ -70,7 +73,10 @@ export interface AppServers {
   readonly isUsualPortTaken: boolean;
   /** Identifies the worker behind a client address that Redis reports. Returns 0 if it is unknown. */
   workerAt(address: string): number;
-  /** The workers that have connected to Redis in the current test. 0 means the producer, or a client that could not be identified. */
+  /**
+   * The workers that have connected to Redis in the current test. 0 means the producer, or a client that could not be
+   * identified.
+   */
   connected: ReadonlySet<number>;
   /** Whether any worker has connected to PostgreSQL in the current test. */
   readonly isPostgresUsed: boolean;
@@ -83,7 +89,10 @@ export interface AppServers {
   close(): Promise<void>;
 }
 
-/** Whether the servers tell clients where to connect, as Sentinel and Cluster do. All workers then share the same proxy addresses. */
+/**
+ * Whether the servers tell clients where to connect, as Sentinel and Cluster do. All workers then share the same proxy
+ * addresses.
+ */
 export const isSentinelOrCluster = (topology: string): boolean => topology === "sentinel" || topology === "cluster";
 
 export async function openAppServers(options: AppServerOptions): Promise<AppServers> {
@@ -230,7 +239,10 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   };
 }
 
-/** The environment that puts Redis on the fake clock. Sentinel and Cluster get it only if `--due` needs it, because they treat a clock jump as a failure. */
+/**
+ * The environment that puts Redis on the fake clock. Sentinel and Cluster get it only if `--due` needs it, because they
+ * treat a clock jump as a failure.
+ */
 async function makeClockEnvironment({
   redis,
   clock,
@@ -271,7 +283,8 @@ function urlOf({ host, port, username, password, db }: RedisNodeAddress): string
 }
 
 async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> {
-  // Do not query a paused Redis node if there are others, because a replica may have replaced it. A paused single node is queried, and answers when it resumes.
+  // Do not query a paused Redis node if there are others, because a replica may have replaced it. A paused single node
+  // is queried, and answers when it resumes.
   const answers = ({ server }: RedisNodeHandle) => server?.alive && !(server.isPaused && nodes.length > 1);
   const running = nodes.filter(answers).map(({ admin }) => admin);
   const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));
@@ -280,12 +293,18 @@ async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> 
 
 export const DEFAULT_REDIS_PORT = 6_379;
 
-/** Whether the user's `--redis` server is localhost:6379. If so, a program with that hard-coded address is already using the intended server. */
+/**
+ * Whether the user's `--redis` server is localhost:6379. If so, a program with that hard-coded address is already using
+ * the intended server.
+ */
 function isAtDefaultPort({ owned, direct }: RedisNodeHandle): boolean {
   return !owned && direct.port === DEFAULT_REDIS_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
 }
 
-/** Port 6379, or 0 for no extra port if a server without data has taken it. A server with data must stop the run, as in `serveUsualPort`. */
+/**
+ * Port 6379, or 0 for no extra port if a server without data has taken it. A server with data must stop the run, as in
+ * `serveUsualPort`.
+ */
 export const chooseExtraPort = async (): Promise<number> =>
   (await isPortFree("127.0.0.1", DEFAULT_REDIS_PORT)) || (await hasRedisDataAtPort(DEFAULT_REDIS_PORT))
     ? DEFAULT_REDIS_PORT

@@ -1,4 +1,5 @@
-// The short rounds without any fault that only learn something about the program. They are not judged, and leave no history.
+// The short rounds without any fault that only learn something about the program. They are not judged, and leave no
+// history.
 import { rmSync } from "node:fs";
 import { HarnessError } from "../../core/errors.ts";
 import { journalPath } from "../../history/journal.ts";
@@ -37,8 +38,8 @@ async function playSideRound(
 }
 
 /**
- * Runs a few jobs, and resolves with how their calls name them, and with the guarantee that those calls can have. Resolves with neither if
- * the calls name no job, so that a lost job would be invisible.
+ * Runs a few jobs, and resolves with how their calls name them, and with the guarantee that those calls can have.
+ * Resolves with neither if the calls name no job, so that a lost job would be invisible.
  */
 export async function learnJobCalls(options: SideRoundOptions): Promise<Pick<AppPlan, "effects" | "guarantee">> {
   const { plan } = options;
@@ -53,7 +54,8 @@ export async function learnJobCalls(options: SideRoundOptions): Promise<Pick<App
   });
   const counted = calls.find((call) => place !== undefined && readJobCall(call, place));
   if (place === undefined || !counted) return {};
-  // Without idempotency keys, no worker can avoid repeating a call in flight. That fails the run only if the user says so.
+  // Without idempotency keys, no worker can avoid repeating a call in flight. That fails the run only if the user says
+  // so.
   const isStrict = plan.given?.options.guarantee !== undefined || hasKeys(counted, plan);
   return {
     effects: { in: "calls", place, assumedHost: counted.providerKey?.assumedHost },
@@ -61,7 +63,10 @@ export async function learnJobCalls(options: SideRoundOptions): Promise<Pick<App
   };
 }
 
-/** Runs a few jobs, and quotes the line that sends each kind of request. The hook slows a worker down, so this follows the trials. */
+/**
+ * Runs a few jobs, and quotes the line that sends each kind of request. The hook slows a worker down, so this follows
+ * the trials.
+ */
 export async function findSourceLines(options: SideRoundOptions): Promise<Record<string, SourceExcerpt>> {
   const { places } = options.outside.instruments;
   let lines = new Map<string, string>();

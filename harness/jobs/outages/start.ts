@@ -10,17 +10,25 @@ import { type RealTestbed, until } from "./testbed.ts";
 
 /** How long a worker may take to connect to Redis or to open its HTTP port, on an idle machine. */
 const STARTUP_TIMEOUT_MS = 30_000;
-/** How long to wait for workers to connect before submitting jobs anyway, because some programs connect only when they get work. */
+/**
+ * How long to wait for workers to connect before submitting jobs anyway, because some programs connect only when they
+ * get work.
+ */
 const LAZY_CONNECT_WAIT_MS = 5_000;
 /** A worker's start-up counts as finished once it has sent no new type of Redis command for this long. */
 const IDLE_TIME_UNTIL_STARTED_MS = 300;
-/** How long to wait for the proxy to report a connection, which can lag behind the program's output for its first job. */
+/**
+ * How long to wait for the proxy to report a connection, which can lag behind the program's output for its first job.
+ */
 const MAX_PROXY_REPORT_LAG_MS = 200;
 
 const startTimeoutMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? STARTUP_TIMEOUT_MS * measureSlowdown();
 const programName = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : plan.command.join(" "));
 
-/** Waits until the workers are ready for jobs. Returns which of them listen on a port, and which connect to Redis before they have a job. */
+/**
+ * Waits until the workers are ready for jobs. Returns which of them listen on a port, and which connect to Redis before
+ * they have a job.
+ */
 export async function untilStarted(
   testbed: RealTestbed,
   ports: readonly number[],
@@ -47,7 +55,8 @@ export async function untilStarted(
       { code: "NEVER_CONNECTED" },
     );
   }
-  // Wait for every worker to connect. If connections cannot be attributed to workers (recorded as worker 0), one is enough.
+  // Wait for every worker to connect. If connections cannot be attributed to workers (recorded as worker 0), one is
+  // enough.
   const areConnected = () =>
     servers.connected.has(0) ||
     (profile?.eagerWorkers ?? roles.flat()).every((one) => servers.connected.has(one) || late.includes(one));
@@ -56,7 +65,8 @@ export async function untilStarted(
     areConnected,
     profile ? startTimeoutMs(testbed) : plan.http && !plan.roles ? LAZY_CONNECT_WAIT_MS : soonMs,
   );
-  // Wait for a cron job's first side effect, which is the only sign that its scheduler has started. Runs that were due earlier are not checked.
+  // Wait for a cron job's first side effect, which is the only sign that its scheduler has started. Runs that were due
+  // earlier are not checked.
   if (findTimetable(plan)) await until(signal, observation.hadEffects, startTimeoutMs(testbed));
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
@@ -83,7 +93,10 @@ export const wrongRedisError = (testbed: RealTestbed): UsageError =>
     { code: "OTHER_REDIS" },
   );
 
-/** Rejects if the program never connects to the test's Redis or PostgreSQL. Otherwise the promise stays pending, for use in `Promise.race`. */
+/**
+ * Rejects if the program never connects to the test's Redis or PostgreSQL. Otherwise the promise stays pending, for use
+ * in `Promise.race`.
+ */
 export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<never> {
   const { servers, signal, workers, observation } = testbed;
   // A cron job without a lock may use no server at all, and is still worth testing for duplicates.

@@ -1,4 +1,5 @@
-// Defines the fault tests for real processes. All warm up, inject a fault and check recovery, and they differ in how the fault is timed.
+// Defines the fault tests for real processes. All warm up, inject a fault and check recovery, and they differ in how
+// the fault is timed.
 
 import { setMaxListeners } from "node:events";
 import type { PlannedFault } from "../../contracts/fault.ts";
@@ -28,7 +29,10 @@ import {
   until,
 } from "./testbed.ts";
 
-/** The plan for testing one default fault. The fault either targets points within a job (`aims`), or is given in `--faults` syntax (`text`). */
+/**
+ * The plan for testing one default fault. The fault either targets points within a job (`aims`), or is given in
+ * `--faults` syntax (`text`).
+ */
 export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" | "environmentOf" | "lateWorkers"> {
   fault: string;
   /** About how long the fault and the wait for its jobs take, in ms. */
@@ -36,8 +40,9 @@ export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" 
   aims?: readonly TargetedFault[];
   text?: string;
   /**
-   * When jobs are submitted, relative to the fault. `idle`: not while it lasts. `after`: once it has begun. `amid`: before and during it.
-   * `until replaced`: like `amid`, but the primary stays down, and Sentinel must promote a replica.
+   * When jobs are submitted, relative to the fault. `idle`: not while it lasts. `after`: once it has begun. `amid`:
+   * before and during it. `until replaced`: like `amid`, but the primary stays down, and Sentinel must promote a
+   * replica.
    */
   timing?: "idle" | "after" | "amid" | "until replaced";
   /** How long the workers keep running after the fault, so that their timers can run into any damage that it left. */
@@ -73,7 +78,8 @@ async function runTrials(
   // Skip a cron job's warm-up run, which costs a worker restart, unless rows from an earlier test could block the job.
   const skipsTick = testbed.movedTicks && !testbed.servers.postgres;
   const outcome = await playTrial(testbed, {
-    // Skip the warm-up jobs if the producer (`--start`) can run only once, because its jobs are needed while the fault is active.
+    // Skip the warm-up jobs if the producer (`--start`) can run only once, because its jobs are needed while the fault
+    // is active.
     usualMs: warms && !skipsTick && profile.canRepeat ? undefined : profile.paceMs + 1_000,
     isTolerated,
     interruptsJob: trials.some(({ aimed, graceful, fault }) => (aimed || fault === "worker-kill") && !graceful),
@@ -87,7 +93,8 @@ async function runTrials(
       keepRunningUntilNs = recorder.now() + Math.max(0, ...trials.map(({ keepRunningMs = 0 }) => keepRunningMs)) * 1e6;
     },
     async afterFirstAttempt(healedNs, isHealthy) {
-      // Look for periodic commands that have stopped. If recovery already failed, that is useful only to show which type of process is stuck.
+      // Look for periodic commands that have stopped. If recovery already failed, that is useful only to show which
+      // type of process is stuck.
       if (!isTolerated && (isHealthy || plan.roles)) await recordStoppedPeriodicCommands(testbed, healedNs);
     },
   });
@@ -111,7 +118,8 @@ async function injectWhenCronIsDue(
   const tick = await ticks.approach();
   testbed.loadStartNs = testbed.recorder.now();
   await injectFaults();
-  // Wait now for a dead worker's job to be redelivered, because duplicates are not counted once the clock has jumped to the next cron run.
+  // Wait now for a dead worker's job to be redelivered, because duplicates are not counted once the clock has jumped to
+  // the next cron run.
   const { timeoutsMs, leaseMs } = testbed.profile;
   const isReleased = () => testbed.activity.heldLocks().every((lock) => lock.sinceNs < tick.opensNs);
   await testbed.observation.caughtUp();
@@ -139,7 +147,8 @@ async function recordStoppedPeriodicCommands(testbed: ProfiledTestbed, healedNs:
 }
 
 /**
- * Throws a UsageError if the workers dequeued all jobs but executed none, which means that they remember the job ids from an earlier test.
+ * Throws a UsageError if the workers dequeued all jobs but executed none, which means that they remember the job ids
+ * from an earlier test.
  * @throws UsageError if the workers take the jobs of a later round, and skip all of them
  */
 async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> {
@@ -155,7 +164,10 @@ async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> 
   );
 }
 
-/** Submits jobs until `end` resolves, no faster than the workers can do them. A batch producer is rerun only if `needsMore` returns true. */
+/**
+ * Submits jobs until `end` resolves, no faster than the workers can do them. A batch producer is rerun only if
+ * `needsMore` returns true.
+ */
 async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, needsMore = () => false): Promise<void> {
   const { plan, profile, activity, load, journal } = testbed;
   const { work, workers } = plan;
@@ -164,7 +176,8 @@ async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, nee
   const ending = end.finally(() => over.abort());
   ending.catch(() => {});
   const startedNs = journal.now();
-  // Limit the job rate to what the workers can handle. HTTP requests are not limited, because they are cheap and their responses are what is measured.
+  // Limit the job rate to what the workers can handle. HTTP requests are not limited, because they are cheap and their
+  // responses are what is measured.
   const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
   const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
   for (let offeredNs = 0; !signal.aborted;) {
@@ -212,7 +225,10 @@ function untilJobsRun({ plan, activity, load, recorder, signal, profile }: Profi
   return until(signal, () => activity.workedNs() > sinceNs && !isAdding(), 20_000 + profile.paceMs, 10);
 }
 
-/** Freezes the Redis primary, and resolves once Sentinel has replaced it. It stays frozen until `release` aborts, to catch clients that never leave a hung server. */
+/**
+ * Freezes the Redis primary, and resolves once Sentinel has replaced it. It stays frozen until `release` aborts, to
+ * catch clients that never leave a hung server.
+ */
 async function freezeRedisPrimary(
   testbed: ProfiledTestbed,
   text: string,
@@ -235,7 +251,10 @@ async function freezeRedisPrimary(
   return await hanging;
 }
 
-/** Fails over a cluster, and hits the nodes on which the program has subscribed. Those nodes stay down until `release` aborts. */
+/**
+ * Fails over a cluster, and hits the nodes on which the program has subscribed. Those nodes stay down until `release`
+ * aborts.
+ */
 async function failOverCluster(
   testbed: ProfiledTestbed,
   cluster: ClusterGroup,
@@ -267,7 +286,10 @@ async function injectUntargetedFault(testbed: ProfiledTestbed, { text = "", timi
   await (timing === "idle" ? over : addJobsUntil(testbed, over));
 }
 
-/** The targeted faults that must be tried again: those that found no job, and the kills that may have come before the job's side effect. */
+/**
+ * The targeted faults that must be tried again: those that found no job, and the kills that may have come before the
+ * job's side effect.
+ */
 type FailedAims = Record<"missed" | "premature", readonly TargetedFault[]>;
 
 /** Injects the faults that must interrupt a job. */
@@ -318,7 +340,10 @@ export const makeFaultRound = (trial: PlannedTrial): RoundSpec => ({
   },
 });
 
-/** Builds the test of the user's own `--faults` plan. It has no warm-up jobs, because the plan's times count from the first job. */
+/**
+ * Builds the test of the user's own `--faults` plan. It has no warm-up jobs, because the plan's times count from the
+ * first job.
+ */
 export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number): RoundSpec {
   const trials = [...new Set(faults.map(({ name }) => name))].map((fault) => ({
     fault,
@@ -338,7 +363,8 @@ export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number
       );
       driver.start(loadStartNs);
       await load.add(jobsOf(plan.work));
-      // End the test once all jobs are done and all timed faults are due, because a fault that waits for another job would never fire.
+      // End the test once all jobs are done and all timed faults are due, because a fault that waits for another job
+      // would never fire.
       const timedMs = faults.map(({ trigger }) => (trigger.kind === "at" ? trigger.atMs : 0));
       let busyNs = Math.max(journal.now(), loadStartNs + Math.max(...timedMs) * 1e6);
       let isOver = false;

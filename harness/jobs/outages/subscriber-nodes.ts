@@ -1,12 +1,12 @@
-// A cluster client subscribes on a node of its own choice, often a random one. A failover of a fixed node would test its subscription
-// only by chance.
+// A cluster client subscribes on a node of its own choice, often a random one. A failover of a fixed node would test
+// its subscription only by chance.
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { ClusterGroup } from "../../redis/topologies/topology.ts";
 
 /**
- * Lists the faults that take down, in each shard, the node with the most subscribers. The shard's other node keeps serving its slots.
- * These `lasting` faults keep the node down, because a subscriber that only waits for its own node would recover with it.
- * If no primary is among them, one fails over in a `brief` fault.
+ * Lists the faults that take down, in each shard, the node with the most subscribers. The shard's other node keeps
+ * serving its slots. These `lasting` faults keep the node down, because a subscriber that only waits for its own node
+ * would recover with it. If no primary is among them, one fails over in a `brief` fault.
  */
 export async function listFaultsOnSubscribers(cluster: ClusterGroup): Promise<{ brief: string[]; lasting: string[] }> {
   const shards = await Promise.all(

@@ -33,7 +33,10 @@ export interface RealTestbed extends TrialTestbed {
   startedAtMonotonicNs: string;
   /** When job submission began. The start times of faults are relative to this. */
   loadStartNs: number;
-  /** Functions that list the faults that are active right now, for the progress line. Each injected group of faults adds one. */
+  /**
+   * Functions that list the faults that are active right now, for the progress line. Each injected group of faults adds
+   * one.
+   */
   faults: (() => string[])[];
   /** Aborts when the current fault test ends, or when the user interrupts the run. */
   signal: AbortSignal;
@@ -95,7 +98,8 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
       forMs: LONGER_THAN_CLIENT_TIMEOUT_MS,
     };
   }
-  // Clock skew normally needs Holdfast's built-in workers. Allow it here, because the offset is set through the user's environment variables at start-up.
+  // Clock skew normally needs Holdfast's built-in workers. Allow it here, because the offset is set through the user's
+  // environment variables at start-up.
   const context = {
     ...makeFaultContext({
       workers: plan.workers,
@@ -158,7 +162,10 @@ export const RECEIVER_HANG_FAULT_NAME = "receiver-hang";
 /** A fault duration that exceeds the 10 s timeout of many clients. */
 export const LONGER_THAN_CLIENT_TIMEOUT_MS = 11_000;
 
-/** The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared registry, because only that option has such an endpoint. */
+/**
+ * The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared
+ * registry, because only that option has such an endpoint.
+ */
 const effectEndpointHangFault = ({ effects }: Observation): FaultDefinition => ({
   name: RECEIVER_HANG_FAULT_NAME,
   summary: "The --effect-http endpoint executes requests, but does not respond",

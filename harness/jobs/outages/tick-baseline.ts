@@ -1,4 +1,5 @@
-// The fault-free run of a cron job on a fake clock. It measures how early the workers must start, and then lets the job run twice in a row.
+// The fault-free run of a cron job on a fake clock. It measures how early the workers must start, and then lets the job
+// run twice in a row.
 
 import { UsageError } from "../../core/errors.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -16,10 +17,16 @@ import { describeClockError, SHORTEN_CRON_PERIOD_HINT } from "./ticks.ts";
 
 /** The minimum time to wait for a cron job's first side effect, before concluding that the job did not run. */
 const FIRST_EFFECT_TIMEOUT_MS = 15_000;
-/** Workers are started 50% earlier than their measured start-up time requires, but this safety margin is capped at this value. */
+/**
+ * Workers are started 50% earlier than their measured start-up time requires, but this safety margin is capped at this
+ * value.
+ */
 const MAX_STARTUP_MARGIN_MS = 6_000;
 
-/** Lets a cron job run without faults on the fake clock, to measure its timing and locking. @throws UsageError if the job does not run when due */
+/**
+ * Lets a cron job run without faults on the fake clock, to measure its timing and locking. @throws UsageError if the
+ * job does not run when due
+ */
 export async function runCronBaseline(testbed: RealTestbed, ticks: TickRunner): Promise<void> {
   const { tickProfile } = ticks;
   const first = await calibrateStartupTime(testbed, ticks);
@@ -44,7 +51,10 @@ export async function runCronBaseline(testbed: RealTestbed, ticks: TickRunner): 
 const measureCronRunMs = ({ tick, effects }: CronRunResult): number =>
   Math.max(0, ...effects.map(({ atNs }) => nsToMs(atNs - tick.dueNs)));
 
-/** Starts the workers earlier and earlier before the cron job is due, until they are ready in time. Resolves with the run that succeeded. */
+/**
+ * Starts the workers earlier and earlier before the cron job is due, until they are ready in time. Resolves with the
+ * run that succeeded.
+ */
 async function calibrateStartupTime(testbed: RealTestbed, ticks: TickRunner): Promise<CronRunResult> {
   const { tickProfile } = ticks;
   for (;;) {
@@ -56,7 +66,8 @@ async function calibrateStartupTime(testbed: RealTestbed, ticks: TickRunner): Pr
     const isSilent = played.effects.length === 0;
     if (isSilent) throwIfClockNotFakeable(testbed);
     tickProfile.runMs = measureCronRunMs(played);
-    // A missing or late cron run may mean that the workers were still starting, or ran the job at start-up. Retry with an earlier start.
+    // A missing or late cron run may mean that the workers were still starting, or ran the job at start-up. Retry with
+    // an earlier start.
     const mayBeStarting = isSilent || tickProfile.runMs > tickProfile.leadMs / 2 || hasUnstartedWorker(testbed, played);
     const counts = !mayBeStarting || !ticks.lengthenLead();
     ticks.close(tick, counts);
@@ -65,15 +76,22 @@ async function calibrateStartupTime(testbed: RealTestbed, ticks: TickRunner): Pr
   }
 }
 
-/** Whether one worker seems not to have started, while others of its type have. Its absence could hide a duplicate cron run. */
+/**
+ * Whether one worker seems not to have started, while others of its type have. Its absence could hide a duplicate cron
+ * run.
+ */
 function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: CronRunResult): boolean {
-  // There is no need to look for an unstarted worker if a duplicate was already seen, and no way to if connections cannot be attributed to workers.
+  // There is no need to look for an unstarted worker if a duplicate was already seen, and no way to if connections
+  // cannot be attributed to workers.
   if (effects.length > 1 || servers.connected.has(0) || servers.isPostgresUsed) return false;
   const isThere = (worker: number) => servers.connected.has(worker) || effects[0]?.worker === worker;
   return listRoles(plan).some(({ workers }) => workers.some(isThere) && !workers.every(isThere));
 }
 
-/** Throws a UsageError if libfaketime cannot control the program's clock. Inspects the running processes, because the command may be a wrapper script. */
+/**
+ * Throws a UsageError if libfaketime cannot control the program's clock. Inspects the running processes, because the
+ * command may be a wrapper script.
+ */
 function throwIfClockNotFakeable(testbed: RealTestbed): void {
   const reason = explainFixedProcesses(listWorkerPids(testbed));
   if (reason === undefined) return;

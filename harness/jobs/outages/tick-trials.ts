@@ -1,4 +1,5 @@
-// The default fault tests for a cron job on a fake clock. Each injects its fault just before the job is due, or when a worker claims the run.
+// The default fault tests for a cron job on a fake clock. Each injects its fault just before the job is due, or when a
+// worker claims the run.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../service/plan.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { mayHaveEffects, type Profile } from "../infer/profile.ts";
@@ -6,10 +7,16 @@ import { type CronRunClaim, matchesCronClaim } from "../infer/tick-profile.ts";
 import type { TargetedFault } from "./fault-points.ts";
 import type { PlannedTrial } from "./steps.ts";
 
-/** The duration of a pause or outage that is injected when a cron job is due: long enough for the other workers to finish a short job. */
+/**
+ * The duration of a pause or outage that is injected when a cron job is due: long enough for the other workers to
+ * finish a short job.
+ */
 const FAULT_DURATION_MS = 5_000;
 const CLOCK_SKEW_S = 2;
-/** A worker may send several writes to claim a cron run. A kill is tested after each of the last ones, up to this number. */
+/**
+ * A worker may send several writes to claim a cron run. A kill is tested after each of the last ones, up to this
+ * number.
+ */
 const MAX_KILL_POINTS = 3;
 
 const SKIPPED_FAULTS_NOTE =
@@ -31,7 +38,10 @@ export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres
     const own = claims.filter(({ worker }) => workers.includes(worker));
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
-    /** Plans a fault for the moment a worker claims the cron run. `parameters` must end with `target=worker` or `target=client`; the worker's number is appended. */
+    /**
+     * Plans a fault for the moment a worker claims the cron run. `parameters` must end with `target=worker` or
+     * `target=client`; the worker's number is appended.
+     */
     function atClaim(
       claim: CronRunClaim,
       fault: string,
@@ -48,7 +58,8 @@ export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres
       return { fault, lastsMs, aimed: true, aims: [aim] };
     }
     const hasCompetitor = workers.length > 1;
-    // A kill after the job's side effect matters only if the worker still has a lock to release or a queue entry to acknowledge.
+    // A kill after the job's side effect matters only if the worker still has a lock to release or a queue entry to
+    // acknowledge.
     const hasCleanupStep = profile.jobLocks.length > 0 || own.length > 1;
     const deploy = first
       ? atClaim(first, "worker-terminate", `grace=${STOP_GRACE_MS}ms, target=worker`)

@@ -8,16 +8,25 @@ import { createLockOperationDetector, type SeenCommand } from "../infer/lock-tra
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
-  /** Called for each lock operation. @param atNs when the server executed it; times are unique, which preserves the order */
+  /**
+   * Called for each lock operation. @param atNs when the server executed it; times are unique, which preserves the
+   * order
+   */
   onStep(step: LockStep, atNs: number): void;
   /** Called for every command that Redis executes for the program, including commands inside Lua scripts. */
   onExecuted(command: SeenCommand, atNs: number): void;
-  /** Called for each command that a client sends. `worker` is 0 if the client is unknown, which includes a worker whose connection the proxy has yet to report. */
+  /**
+   * Called for each command that a client sends. `worker` is 0 if the client is unknown, which includes a worker whose
+   * connection the proxy has yet to report.
+   */
   onCommand(words: readonly string[], from: { worker: number; client: string; atNs: number }): void;
 }
 
 export interface RedisCommandMonitor {
-  /** Waits until all commands that the servers executed before now are read, or until it is clear that a server does not answer. */
+  /**
+   * Waits until all commands that the servers executed before now are read, or until it is clear that a server does not
+   * answer.
+   */
   caughtUp(): Promise<void>;
   close(): void;
 }
@@ -54,7 +63,8 @@ export async function monitorRedisCommands(
         const { serverMs, db, client, words } = read;
         const nowNs = now();
         const differenceMs = nowNs / 1e6 - serverMs;
-        // Re-estimate the offset between Redis's clock and ours if this line arrived faster than any before, or so late that Redis's clock must have jumped.
+        // Re-estimate the offset between Redis's clock and ours if this line arrived faster than any before, or so late
+        // that Redis's clock must have jumped.
         if (differenceMs < leastMs || differenceMs > leastMs + MAX_MONITOR_LAG_MS) leastMs = differenceMs;
         const atNs = Math.max(lastNs + 1, nowNs - Math.round((differenceMs - leastMs) * 1e6));
         lastNs = atNs;

@@ -1,5 +1,5 @@
-// Counts the jobs that Bull or BullMQ workers have completed. A worker that logs a job after its acknowledgement, as in a `completed` listener,
-// can lose that line without losing the job.
+// Counts the jobs that Bull or BullMQ workers have completed. A worker that logs a job after its acknowledgement, as in
+// a `completed` listener, can lose that line without losing the job.
 import { isScript } from "../../redis/commands.ts";
 
 export class Acknowledgements<Sender> {

@@ -1,4 +1,5 @@
-// Decides whether the program, a fault or machine load caused each lock that expired while its holder was still working.
+// Decides whether the program, a fault or machine load caused each lock that expired while its holder was still
+// working.
 import type { Evidence } from "../../contracts/check.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../service/record/events.ts";
@@ -15,12 +16,17 @@ export interface ExpiredLease {
   text: string;
   evidence: Evidence[];
   fix: string | undefined;
-  /** Why the lock expired. `aftermath`: the faults had healed, but a client may still have been reconnecting. `design`: the key is probably meant to expire. */
+  /**
+   * Why the lock expired. `aftermath`: the faults had healed, but a client may still have been reconnecting. `design`:
+   * the key is probably meant to expire.
+   */
   cause: "program" | "machine" | "aftermath" | "design";
   guess: Guess;
 }
 
-/** Lists the locks that expired while in use, except those that a fault may explain and those released during shutdown. */
+/**
+ * Lists the locks that expired while in use, except those that a fault may explain and those released during shutdown.
+ */
 export function readExpiredLeases(round: ObservedRound, stated: UserAssumptions): ExpiredLease[] {
   const { events } = round;
   const faultFreeUntilNs = findFaultsBeginNs(events);
@@ -41,7 +47,10 @@ export function readExpiredLeases(round: ObservedRound, stated: UserAssumptions)
   });
 }
 
-/** Returns when Holdfast began delaying replies in preparation for a fault, which precedes the fault's own event. Returns 0 for old logs without this time. */
+/**
+ * Returns when Holdfast began delaying replies in preparation for a fault, which precedes the fault's own event.
+ * Returns 0 for old logs without this time.
+ */
 function findFaultsBeginNs(events: readonly AppEvent[]): number {
   if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;

@@ -56,7 +56,10 @@ export const describeFaults = (faults: readonly AppFault[]): string =>
     ? describeFault(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
-/** Returns the last database command that a process sent before it crashed or was killed, or undefined if none was recorded. */
+/**
+ * Returns the last database command that a process sent before it crashed or was killed, or undefined if none was
+ * recorded.
+ */
 export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): string | undefined =>
   listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
@@ -71,8 +74,8 @@ export function describeExit(
 }
 
 /**
- * Finds the periods in which any worker held a job's locks. A lock belongs to the job if its key contains the job's name or id, or else if it
- * was the worker's only lock during the effect.
+ * Finds the periods in which any worker held a job's locks. A lock belongs to the job if its key contains the job's
+ * name or id, or else if it was the worker's only lock during the effect.
  */
 export function findJobLockHolds(
   { holds, commands }: IndexedRound,
@@ -85,7 +88,8 @@ export function findJobLockHolds(
   const byId = ofJob.flatMap((command) => {
     const { ids = [] } = command.detail;
     const near = holds.filter((hold) => isNear(hold, command) && splitKey(hold.key).some((part) => ids.includes(part)));
-    // If several lock keys match numbers in the dequeue reply, prefer the earliest number. The job id comes first, and later numbers are counts or options.
+    // If several lock keys match numbers in the dequeue reply, prefer the earliest number. The job id comes first, and
+    // later numbers are counts or options.
     const rank = ({ key }: LockHold) => ids.findLastIndex((id) => splitKey(key).includes(id));
     const distance = ({ grant }: LockHold) => Math.abs(grant.atNs - command.atNs);
     return near.toSorted((a, b) => distance(a) - distance(b) || rank(a) - rank(b)).slice(0, 1);
@@ -111,7 +115,10 @@ export function findJobLockHolds(
 
 const MAX_TIMELINE_EVENTS = 48;
 
-/** Builds a job's timeline: its commands, locks, lease expiries and effects, and the faults and crashes in the same period. */
+/**
+ * Builds a job's timeline: its commands, locks, lease expiries and effects, and the faults and crashes in the same
+ * period.
+ */
 export function buildJobTimeline(
   round: IndexedRound,
   own: readonly Evidence[],
@@ -120,7 +127,8 @@ export function buildJobTimeline(
   const events = [...own, ...holds.flatMap(listLockEvents)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
   const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
-  // For a lost job, show faults from its submission on. It can be lost before any worker gets it, if Redis delivers it to a client that has timed out.
+  // For a lost job, show faults from its submission on. It can be lost before any worker gets it, if Redis delivers it
+  // to a client that has timed out.
   const [fromNs, toNs] = ofWorkers.some(({ op }) => op === "effect")
     ? [firstNs, events.at(-1)?.atNs ?? 0]
     : [events[0]?.atNs ?? 0, firstNs + 60e9];

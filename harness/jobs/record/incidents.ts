@@ -42,7 +42,10 @@ interface PropertyCheck {
   check: string;
   class: string;
   found: FoundViolation[];
-  /** The proof that this check was exercised, without which it cannot pass. By default, any work by the program is enough. */
+  /**
+   * The proof that this check was exercised, without which it cannot pass. By default, any work by the program is
+   * enough.
+   */
   support?: PropertyEvidence;
   inconclusiveReason?: string | undefined;
   guesses?: Guess[];
@@ -91,14 +94,20 @@ export function findViolations(
   };
 }
 
-/** Whether the program did any work in a test. If neither side effects nor responses are observed, it is enough that new jobs left their queue. */
+/**
+ * Whether the program did any work in a test. If neither side effects nor responses are observed, it is enough that new
+ * jobs left their queue.
+ */
 const didAnyWork = ({ events }: ObservedRound): boolean =>
   events.some((event) => isWork(event) || isLockEvent(event)) ||
   listMarks(events, "attempt").some(
     ({ detail }) => detail.probe?.resumedNs !== undefined && detail.waiting.length === 0,
   );
 
-/** Checks for Redis Cluster's CROSSSLOT errors. Returns undefined if there were none, so that reports for other topologies do not list this check. */
+/**
+ * Checks for Redis Cluster's CROSSSLOT errors. Returns undefined if there were none, so that reports for other
+ * topologies do not list this check.
+ */
 function checkHashSlots(rounds: Rounds): PropertyCheck | undefined {
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "cross-slot").map((event) => {

@@ -1,4 +1,5 @@
-// Builds the list of all submitted jobs and requests with their observed side effects, from which lost and duplicated jobs are found.
+// Builds the list of all submitted jobs and requests with their observed side effects, from which lost and duplicated
+// jobs are found.
 
 import { type AppPlan, findTimetable } from "../../service/plan.ts";
 import {
@@ -16,10 +17,16 @@ import type { JobRecord } from "../judge/record.ts";
 import { type Downtime, matchEffectsToCronRuns } from "./tick-ledger.ts";
 
 export interface ReadJobsOptions {
-  /** How job ids appear in side effects, as learned from the fault-free run. If absent, this is inferred from the given events. */
+  /**
+   * How job ids appear in side effects, as learned from the fault-free run. If absent, this is inferred from the given
+   * events.
+   */
   names?: JobIdFormat | undefined;
   trial?: number;
-  /** The jobs that the same workers finished before these events. Another side effect of such a job counts as a duplicate. */
+  /**
+   * The jobs that the same workers finished before these events. Another side effect of such a job counts as a
+   * duplicate.
+   */
   earlier?: readonly JobRecord[];
   /** The periods in which workers were down, which excuse a missed cron run. */
   downtimes?: readonly Downtime[];
@@ -28,8 +35,8 @@ export interface ReadJobsOptions {
 type JobSubmission = Pick<JobRecord, "name" | "offeredNs"> & { accepted: boolean };
 
 /**
- * Lists one round's jobs with their effects. Effects are matched by job name. If they do not contain it, each distinct effect is assigned to
- * the latest job that has none.
+ * Lists one round's jobs with their effects. Effects are matched by job name. If they do not contain it, each distinct
+ * effect is assigned to the latest job that has none.
  */
 export function readJobs(
   plan: AppPlan,
@@ -38,7 +45,8 @@ export function readJobs(
 ): { units: JobRecord[]; guess: Guess | undefined } {
   if (findTimetable(plan)) return { units: matchEffectsToCronRuns(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
-  // In the fault-free run, expect no particular jobs from a batch producer. That run is what defines the expected jobs for later tests.
+  // In the fault-free run, expect no particular jobs from a batch producer. That run is what defines the expected jobs
+  // for later tests.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
   const matching = chooseEffectMatcher(plan, { batch, ...learned }, events, new Set(before.keys()));
   const offered = readSubmissions(events, [...(batch ?? [])]).map(
@@ -66,14 +74,16 @@ export function readJobs(
     return unit;
   }
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
-    // A side effect with a job id that was seen before is not always a duplicate, because a later batch from the producer may reuse the same ids.
+    // A side effect with a job id that was seen before is not always a duplicate, because a later batch from the
+    // producer may reuse the same ids.
     const mayFill = matching.isByName || !(known.has(job) || before.has(job));
     const unit = (mayFill ? takeOpenUnit(job, atNs) : undefined) ?? known.get(job) ?? addUnasked(job, atNs);
     known.set(job, Object.assign(unit, { name: job }));
     unit.effects.push({ atNs, worker, incarnation, text: detail.text, harmless: outcome === "fenced" });
   }
 
-  // If the receiver ignored a request because another job had used the same idempotency key, record that request's job as lost.
+  // If the receiver ignored a request because another job had used the same idempotency key, record that request's job
+  // as lost.
   for (const { atNs, detail } of listWorkerEvents(events, "shared-key")) {
     if (known.has(detail.job)) continue;
     const [name] = matching.isByName ? matching.findJobs(detail.job) : [];
@@ -96,7 +106,10 @@ function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: Effe
   };
 }
 
-/** For side effects without a job id: assigns each to the latest submitted job that has none yet, preferring jobs that the program accepted. */
+/**
+ * For side effects without a job id: assigns each to the latest submitted job that has none yet, preferring jobs that
+ * the program accepted.
+ */
 function createLatestJobFinder(offered: readonly JobRecord[], { isStray }: EffectToJobMatcher): FindJobForEffect {
   const open: JobRecord[] = [];
   let next = 0;
@@ -130,8 +143,8 @@ function readSubmissions(events: readonly AppEvent[], batch: readonly string[]):
 }
 
 /**
- * Lists the requests of the user's own load generator. They may ask for missing resources, so only a 5xx or no response counts as rejected. If
- * the generator fails, that counts as one more rejection.
+ * Lists the requests of the user's own load generator. They may ask for missing resources, so only a 5xx or no response
+ * counts as rejected. If the generator fails, that counts as one more rejection.
  */
 function readClientRequests(events: readonly AppEvent[], trial: number): JobRecord[] {
   const makeUnit = (name: string, offeredNs: number, accepted: boolean): JobRecord => {

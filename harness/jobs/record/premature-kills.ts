@@ -1,4 +1,5 @@
-// A kill can cause a duplicate only between a job's side effect and its acknowledgement. A run that never hit that window cannot pass.
+// A kill can cause a duplicate only between a job's side effect and its acknowledgement. A run that never hit that
+// window cannot pass.
 import type { SteppedEffect } from "../../service/record/events.ts";
 import { isRepeated } from "../judge/guarantee.ts";
 import type { JobRecord, Trial } from "../judge/record.ts";
@@ -17,7 +18,8 @@ export function markPrematureKills(trials: readonly KillTrial[], ledger: readonl
   const hasDuplicate = ({ id }: Trial) => ledger.some((unit) => unit.trial === id && isRepeated(unit));
   const kills = trials.filter(readSteppedEffect);
   const hits = kills.filter((kill) => readSteppedEffect(kill) === "own" || hasDuplicate(kill));
-  // If side effects do not name their worker, only these kills show which roles have any: the job of such a role ran alone, and had none.
+  // If side effects do not name their worker, only these kills show which roles have any: the job of such a role ran
+  // alone, and had none.
   const mayLackEffects = ledger.some(({ effects }) => effects.some(({ worker }) => worker === 0));
   for (const kill of kills) {
     if (hits.some(({ role }) => mayLackEffects || role === kill.role)) continue;

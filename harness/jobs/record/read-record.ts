@@ -48,7 +48,9 @@ interface RoundRecord {
 /** The maximum number of lost or duplicated jobs per fault test whose commands are stored and analyzed for a cause. */
 export const MAX_DIAGNOSED_JOBS = 50;
 
-/** Builds the input for the verdict from a run's event log: the jobs, the tested faults, and violations such as crashes. */
+/**
+ * Builds the input for the verdict from a run's event log: the jobs, the tested faults, and violations such as crashes.
+ */
 export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRecord {
   const rounds = indexRounds(plan, parsed);
   const names = learnJobNames(plan, parsed[0]?.events ?? []);
@@ -58,7 +60,8 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     trials.push(...part.trials);
     return part;
   });
-  // A fault is retried if it did not interrupt a running job. Report it as untested only if its last attempt missed too.
+  // A fault is retried if it did not interrupt a running job. Report it as untested only if its last attempt missed
+  // too.
   for (const trial of trials) {
     const again = trials.findLast(
       (one) => one.aimed && one.fault === trial.fault && one.role === trial.role && one.nth === trial.nth,
@@ -90,7 +93,10 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
   };
 }
 
-/** Lists the assumptions about which keys are job locks. Only keys that another worker deleted are included, because only those affect the verdict. */
+/**
+ * Lists the assumptions about which keys are job locks. Only keys that another worker deleted are included, because
+ * only those affect the verdict.
+ */
 function listJobLockAssumptions(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
   const stolen = rounds.flatMap(({ events }) => listLockHolds(events)).filter(({ isStolen }) => isStolen);
   const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
@@ -115,7 +121,8 @@ const listLostJobs = (round: IndexedRound): readonly string[] => round.marks("co
 function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   const { units, guess } = readJobs(plan, round.events);
   const { common, stallGuess } = readCommonTrialFields(plan, round);
-  // To find lost jobs in the fault-free run, use the jobs seen in Redis. Side effects cannot show a loss, because the producer's batch size is unknown.
+  // To find lost jobs in the fault-free run, use the jobs seen in Redis. Side effects cannot show a loss, because the
+  // producer's batch size is unknown.
   const undone = plan.work.from === "command" && !units.some(lacksEffect) ? listLostJobs(round) : [];
   const missed =
     undone.length > 0
@@ -192,7 +199,10 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(makePeriodicLockAssumption)] };
 }
 
-/** Counts the jobs that a killed process had acknowledged, but not logged. A line inside the handler would have come first. */
+/**
+ * Counts the jobs that a killed process had acknowledged, but not logged. A line inside the handler would have come
+ * first.
+ */
 function countUnloggedJobs({ events, faults, marks }: IndexedRound): number {
   const { byProcess = {} } = marks("acknowledged")[0]?.detail ?? {};
   const killed = new Set(faults.flatMap(({ name, process }) => (name === "worker-kill" && process) || []));
@@ -200,7 +210,10 @@ function countUnloggedJobs({ events, faults, marks }: IndexedRound): number {
   return [...killed].reduce((sum, process) => sum + Math.max(0, (byProcess[process] ?? 0) - countLines(process)), 0);
 }
 
-/** Counts the trial's faults that hit a worker during a job or request. A lost or duplicated job proves that at least one did. */
+/**
+ * Counts the trial's faults that hit a worker during a job or request. A lost or duplicated job proves that at least
+ * one did.
+ */
 function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: readonly JobRecord[]): number {
   const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || lacksEffect(unit)));
   const answers = listAnswers(round.events);
@@ -211,7 +224,8 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
     );
     return findAim(fault)?.inJob !== false || meetsRequest;
   });
-  // A kill after the job's side effect cannot reveal a lost job, so crashes count as tested only if a worker was also killed earlier in a job.
+  // A kill after the job's side effect cannot reveal a lost job, so crashes count as tested only if a worker was also
+  // killed earlier in a job.
   const missesLoss =
     units.some(({ owesEffect }) => owesEffect) && inJob.every((fault) => findAim(fault)?.isAfterEffect);
   return Math.max(missesLoss ? 0 : inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
@@ -227,7 +241,9 @@ function markJobsLeftInTables(round: IndexedRound, units: readonly JobRecord[]):
     if (lacksEffect(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
-/** Lists the periods in which workers could not work: during faults other than clock skew, and during machine stalls. */
+/**
+ * Lists the periods in which workers could not work: during faults other than clock skew, and during machine stalls.
+ */
 const listDowntimes = ({ faults }: IndexedRound, stalls: Trial["stalls"]): Downtime[] => [
   ...faults.filter(({ name, healed }) => healed && name !== "worker-clock"),
   ...stalls.map((stall) => ({ ...stall, workers: [] })),
@@ -237,7 +253,10 @@ const hasUserRequestedDataLossFault = (round: IndexedRound): boolean =>
   hasUserFaults(round) &&
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
-/** Attributes a lost or duplicated job to one of several concurrent faults. A graceful shutdown is blamed only if the job's side effect came during it. */
+/**
+ * Attributes a lost or duplicated job to one of several concurrent faults. A graceful shutdown is blamed only if the
+ * job's side effect came during it.
+ */
 function findTrialToBlame(
   unit: JobRecord,
   trials: readonly RecordedTrial[],
@@ -255,7 +274,10 @@ function findTrialToBlame(
 /** A fault counts as having hit a busy worker if that worker did work within this margin before or after the fault. */
 const FAULT_OVERLAP_MARGIN_NS = 1e9;
 
-/** Whether a fault from `--faults` overlapped any work. An instantaneous server fault counts, since it affects later work. */
+/**
+ * Whether a fault from `--faults` overlapped any work. An instantaneous server fault counts, since it affects later
+ * work.
+ */
 function faultOverlapsWork(
   plan: AppPlan,
   fault: AppFault,
@@ -266,7 +288,8 @@ function faultOverlapsWork(
   if (units.some((unit) => isRepeated(unit) || lacksEffect(unit))) return true;
   const isNear = ({ atNs }: AppEvent) =>
     atNs > startNs - FAULT_OVERLAP_MARGIN_NS && atNs < endNs + FAULT_OVERLAP_MARGIN_NS;
-  // Extend a worker fault by a margin, because a worker that is killed just before a cron job is due is still restarting at the due time.
+  // Extend a worker fault by a margin, because a worker that is killed just before a cron job is due is still
+  // restarting at the due time.
   const awayNs = process === undefined ? 0 : FAULT_OVERLAP_MARGIN_NS;
   if (listMarks(events, "tick-over").length > 0)
     return units.some(({ offeredNs, effects }) =>
@@ -286,7 +309,10 @@ function faultOverlapsWork(
   );
 }
 
-/** Reads from the event log how the program recovered after a fault. Returns undefined if the test ended before recovery was checked. */
+/**
+ * Reads from the event log how the program recovered after a fault. Returns undefined if the test ended before recovery
+ * was checked.
+ */
 export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Recovery | undefined {
   const [healing] = listMarks(events, "healing");
   const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): RecoveryCheck => {
@@ -299,7 +325,10 @@ export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: reado
   return { healedNs, boundMs, longTimeoutMs, attempts, ...(stillStored && { stillStored }) };
 }
 
-/** Explains why unfinished jobs may still be redelivered, and so cannot be called lost. Returns undefined if the run has ruled that out. */
+/**
+ * Explains why unfinished jobs may still be redelivered, and so cannot be called lost. Returns undefined if the run has
+ * ruled that out.
+ */
 function describeStoredJobs(
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
   events: readonly AppEvent[],

@@ -19,12 +19,18 @@ import { firstBatchEvents } from "../infer/job-names.ts";
 import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "../infer/locks.ts";
 
 export interface AppFault extends FaultWindow {
-  /** The process that the fault hit, such as `2.1` for worker 2's first process. Undefined if the fault does not target a worker. */
+  /**
+   * The process that the fault hit, such as `2.1` for worker 2's first process. Undefined if the fault does not target
+   * a worker.
+   */
   process: string | undefined;
   role: string | undefined;
 }
 
-/** The recorded data that is needed to check for crashes, late responses and lock errors. Both real and simulated runs provide it. */
+/**
+ * The recorded data that is needed to check for crashes, late responses and lock errors. Both real and simulated runs
+ * provide it.
+ */
 export interface ObservedRound {
   events: readonly AppEvent[];
   holds: readonly LockHold[];
@@ -33,7 +39,10 @@ export interface ObservedRound {
   wasInterrupted(worker: number, fromNs: number, toNs: number): boolean;
 }
 
-/** The events of one round (a test on freshly started workers), with indexes for looking them up. Worker events include their `--role` name, if any. */
+/**
+ * The events of one round (a test on freshly started workers), with indexes for looking them up. Worker events include
+ * their `--role` name, if any.
+ */
 export interface IndexedRound extends ObservedRound {
   /** The test's sequence number within the run. Number 1 is the fault-free run. */
   round: number;
@@ -43,7 +52,10 @@ export interface IndexedRound extends ObservedRound {
   workerEvents<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
   /** Finds the event that ended a process: a signal from Holdfast, or a crash. */
   endOf(process: string): WorkerEvent<"killed" | "stopping" | "crashed"> | undefined;
-  /** True if side effects are known only from the workers' own logs, so that a worker that dies before logging makes a finished job look lost. */
+  /**
+   * True if side effects are known only from the workers' own logs, so that a worker that dies before logging makes a
+   * finished job look lost.
+   */
   hasSelfReportedEffects: boolean;
 }
 
@@ -53,7 +65,10 @@ export interface ParsedRound {
   faults: readonly FaultWindow[];
 }
 
-/** A fault is logged with a delay, so a request that it interrupted may have failed up to this long before the fault's timestamp. */
+/**
+ * A fault is logged with a delay, so a request that it interrupted may have failed up to this long before the fault's
+ * timestamp.
+ */
 const FAULT_LOG_LAG_NS = 1e9;
 
 /** Parses a stored event log. Tests that were interrupted during worker start-up are dropped. */
@@ -69,7 +84,10 @@ export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): Pars
   });
 }
 
-/** Computes lock statistics from the tests with faults, or from the fault-free run if there were none. The fault-free run decides which locks are per job. */
+/**
+ * Computes lock statistics from the tests with faults, or from the fault-free run if there were none. The fault-free
+ * run decides which locks are per job.
+ */
 export function readLocks(
   { assume }: AppPlan,
   [baseline, ...later]: readonly Pick<ParsedRound, "events">[],

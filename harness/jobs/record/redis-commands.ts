@@ -29,7 +29,10 @@ export interface Request {
 const DELETE_COMMAND = /^(DEL|UNLINK|LREM|ZREM|SREM|HDEL|XACK|XDEL|LTRIM|ZREMRANGEBYSCORE|GETDEL)$/;
 /** Commands that count as reads, although Redis does not list them as such. */
 const READ_LIKE_COMMAND = /^(P?EXPIRE(AT)?|PERSIST|XINFO|WATCH)$/;
-/** For each group of commands, the index of the first argument that may contain a job. In other commands, any non-numeric argument may. */
+/**
+ * For each group of commands, the index of the first argument that may contain a job. In other commands, any
+ * non-numeric argument may.
+ */
 const PAYLOAD_ARG_INDEX_BY_COMMAND: readonly (readonly [RegExp, number])[] = [
   [/^([LR]PUSH|SADD|[SZ]REM|HDEL|HM?GET|HSET(NX)?|HINCRBY|SISMEMBER|LPOS)$/, 1],
   [/^(LREM|SMOVE|ZADD|ZINCRBY)$/, 2],
@@ -37,7 +40,9 @@ const PAYLOAD_ARG_INDEX_BY_COMMAND: readonly (readonly [RegExp, number])[] = [
 
 export const isBlocking = ({ name }: Command): boolean => /^(B[LRZ].*(POP|MOVE)|XREAD)/.test(name);
 
-/** Parses a request's commands, and drops those without keys. Scripts are kept, because they may use undeclared keys. */
+/**
+ * Parses a request's commands, and drops those without keys. Scripts are kept, because they may use undeclared keys.
+ */
 export const readCommands = (requests: readonly (readonly string[])[], worker: number): Command[] =>
   requests.map((words) => readCommand(words, worker)).filter(({ name, keys }) => keys.length > 0 || isScript(name));
 
@@ -58,7 +63,10 @@ function readCommand([word = "", ...args]: readonly string[], worker: number): C
 export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>
   commands.every(({ does }) => does === "reads");
 
-/** Normalizes a request to its command names and key patterns, such as `SET lock:*`, so that similar requests compare equal. EVALSHA becomes EVAL. */
+/**
+ * Normalizes a request to its command names and key patterns, such as `SET lock:*`, so that similar requests compare
+ * equal. EVALSHA becomes EVAL.
+ */
 export const kindOf = ({ commands }: Pick<Request, "commands">): string =>
   commands
     .map(({ name, keys, kind }) => kind ?? [isScript(name) ? "EVAL" : name, ...keys.map(keyPattern)].join(" "))

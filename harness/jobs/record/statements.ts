@@ -36,7 +36,10 @@ const ROW_COUNT_TAG = new RegExp(`^${WRITE_TAG}`);
 /** Matches calls of user-defined SQL functions, which may write even when a SELECT calls them. */
 const FUNCTION_CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
 
-/** Returns a function that parses one connection's statements. It returns undefined for those that touch no data, such as BEGIN. */
+/**
+ * Returns a function that parses one connection's statements. It returns undefined for those that touch no data, such
+ * as BEGIN.
+ */
 export function createStatementReader(): (batch: AnsweredBatch) => Statement | undefined {
   let open: Statement[] = [];
   return (batch) => {

@@ -13,8 +13,9 @@ export interface Downtime {
 }
 
 /**
- * Assigns each side effect to the latest scheduled cron run that has none; if all have one, it is a duplicate. Programs may catch up at
- * start-up, so side effects before the first run are ignored, and those right after a clock jump are never duplicates.
+ * Assigns each side effect to the latest scheduled cron run that has none; if all have one, it is a duplicate. Programs
+ * may catch up at start-up, so side effects before the first run are ignored, and those right after a clock jump are
+ * never duplicates.
  */
 export function matchEffectsToCronRuns(
   plan: AppPlan,
@@ -42,11 +43,13 @@ export function matchEffectsToCronRuns(
     const isAtStart = moves.some((move) => latest.offeredNs < move.atNs && move.atNs < atNs);
     if (!isCounted(latest)) continue;
     const harmless = outcome === "fenced";
-    // If the cron job logs a unique id for each scheduled run, a repeated id proves a duplicate, and cannot be another run that came late.
+    // If the cron job logs a unique id for each scheduled run, a repeated id proves a duplicate, and cannot be another
+    // run that came late.
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;
-    // Once Holdfast has skipped some scheduled runs, an extra execution is not a duplicate, because the program may be catching up on them.
+    // Once Holdfast has skipped some scheduled runs, an extra execution is not a duplicate, because the program may be
+    // catching up on them.
     if (!open && atNs > skippedNs) continue;
     const unit: JobRecord = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {

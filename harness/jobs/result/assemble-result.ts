@@ -32,7 +32,10 @@ interface ResultInput {
   armRounds: readonly ArmRound[];
   /** The line that sends each kind of request. */
   sources?: Readonly<Record<string, SourceExcerpt>> | undefined;
-  /** The result's metadata, such as its id and command line, which cannot be derived from the events. `interrupted` says why the run was interrupted. */
+  /**
+   * The result's metadata, such as its id and command line, which cannot be derived from the events. `interrupted` says
+   * why the run was interrupted.
+   */
   meta: Pick<AppResult, RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut"> & {
     interrupted?: string | undefined;
   };
@@ -142,7 +145,9 @@ function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
 const joinFirstMessagePerCheck = (findings: readonly { check: string; message: string }[]): string =>
   [...Map.groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
-/** Quotes the first two rejected requests with their times, which show whether the service rejected them from the start. */
+/**
+ * Quotes the first two rejected requests with their times, which show whether the service rejected them from the start.
+ */
 function quoteRejectedRequests({ events, nameWorker }: IndexedRound): string[] {
   const answers = listAnswers(events);
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
@@ -154,7 +159,9 @@ function quoteRejectedRequests({ events, nameWorker }: IndexedRound): string[] {
   return quoted.length > 0 ? [`${quoted.join("; ")}.`] : [];
 }
 
-/** Builds the command line that retests only these faults. If the user gave `--faults`, it repeats the original command. */
+/**
+ * Builds the command line that retests only these faults. If the user gave `--faults`, it repeats the original command.
+ */
 function makeRerunCommand(
   trials: readonly Pick<RecordedTrial, "fault">[],
   { rounds }: RunRecord,

@@ -1,4 +1,5 @@
-// Finds the assumptions about the program that the verdict depends on, by recomputing the verdict with each one negated.
+// Finds the assumptions about the program that the verdict depends on, by recomputing the verdict with each one
+// negated.
 import { shellQuote } from "../../core/config/option.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../service/plan.ts";
@@ -9,13 +10,19 @@ import { computeVerdict } from "../judge/judge.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
 import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 
-/** The facts recorded in a run, together with the assumptions that were made to interpret them, and access to the raw events. */
+/**
+ * The facts recorded in a run, together with the assumptions that were made to interpret them, and access to the raw
+ * events.
+ */
 export interface RecordWithAssumptions<Seen extends ViolationEvent = ViolationEvent> extends AppRecord<Seen> {
   guesses: readonly Guess[];
   eventsOf(trial: number): readonly AppEvent[];
 }
 
-/** Lists the assumptions that affect the verdict, for the report. `readAgain` reinterprets the same events under other assumptions. */
+/**
+ * Lists the assumptions that affect the verdict, for the report. `readAgain` reinterprets the same events under other
+ * assumptions.
+ */
 export function findAssumptions(
   plan: AppPlan,
   record: RecordWithAssumptions,
@@ -33,7 +40,10 @@ export function findAssumptions(
   return [...decisive, ...findNeededDeadlineExtensions(record), ...listLostRowAssumptions(record)];
 }
 
-/** Reports the assumption that a job still waiting in a table was lost, for a stored run that did not advance the clocks to check. */
+/**
+ * Reports the assumption that a job still waiting in a table was lost, for a stored run that did not advance the clocks
+ * to check.
+ */
 function listLostRowAssumptions(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
   const losses = computeVerdict(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
@@ -52,7 +62,10 @@ const WHAT_IF_PHRASE_BY_VERDICT = {
   "not tested": "would be inconclusive",
 };
 
-/** Describes which checks would have another result if an assumption were negated. A passing check that merely appears or disappears is ignored. */
+/**
+ * Describes which checks would have another result if an assumption were negated. A passing check that merely appears
+ * or disappears is ignored.
+ */
 function listVerdictChanges(record: AppRecord, opposite: AppRecord): string[] {
   const readStates = (read: AppRecord) =>
     new Map(computeVerdict(read).properties.map(({ name, state }) => [name, state]));
@@ -64,7 +77,10 @@ function listVerdictChanges(record: AppRecord, opposite: AppRecord): string[] {
   });
 }
 
-/** Lists the heuristic extensions of the recovery deadline without which the program would have failed, so that the report can disclose them. */
+/**
+ * Lists the heuristic extensions of the recovery deadline without which the program would have failed, so that the
+ * report can disclose them.
+ */
 function findNeededDeadlineExtensions({ trials, ledger, eventsOf }: RecordWithAssumptions): Assumption[] {
   const used = new Map<string, Assumption>();
   for (const { id, round, healing, tolerated } of trials) {

@@ -10,7 +10,10 @@ import type { IndexedRound } from "../record/read-round.ts";
 
 const MAX_LISTED_KEYS = 3;
 
-/** Returns when the first recovery check after a fault ended. Workers that died later were restarted by Holdfast, so they cannot have caused the failure. */
+/**
+ * Returns when the first recovery check after a fault ended. Workers that died later were restarted by Holdfast, so
+ * they cannot have caused the failure.
+ */
 const findEndOfTrialNs = ({ marks }: IndexedRound): number =>
   (marks("attempt")[0] ?? marks("healed")[0])?.atNs ?? Infinity;
 
@@ -21,7 +24,8 @@ function listWorkerDeaths(round: IndexedRound, untilNs = Infinity) {
 }
 
 /**
- * Describes a worker's death, as in "Worker 2 was killed after SETNX lock:report." Several deaths are not listed, since most are unrelated.
+ * Describes a worker's death, as in "Worker 2 was killed after SETNX lock:report." Several deaths are not listed, since
+ * most are unrelated.
  * @param process limits it to one process
  */
 export function describeWorkerDeaths(
@@ -44,8 +48,8 @@ export function describeWorkerDeaths(
 }
 
 /**
- * Finds keys without a TTL that may be blocking the failed jobs, likeliest first. Most such keys are plain data, so a key must contain a
- * failed job's name, or be of a kind that the program normally deletes.
+ * Finds keys without a TTL that may be blocking the failed jobs, likeliest first. Most such keys are plain data, so a
+ * key must contain a failed job's name, or be of a kind that the program normally deletes.
  */
 export function findBlockingKeys(
   round: IndexedRound,

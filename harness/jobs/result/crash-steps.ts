@@ -95,7 +95,10 @@ export const doubtLogLine = (plan: AppPlan, step: CrashStep, steps: readonly Cra
       ]
     : [];
 
-/** Whether the step is the last write before the job's effect, and changes other data than taking the job from its queue did. */
+/**
+ * Whether the step is the last write before the job's effect, and changes other data than taking the job from its queue
+ * did.
+ */
 function isOwnWriteBeforeEffect(step: CrashStep, steps: readonly CrashStep[]): boolean {
   const dequeue = steps.find(({ changed }) => changed.length > 0);
   const next = steps[steps.indexOf(step) + 1];

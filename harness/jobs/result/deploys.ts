@@ -21,7 +21,10 @@ export function describeShutdown({ startNs, endNs, wasKilled }: Stop, name: stri
   return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_THRESHOLD_NS ? "at once" : `${formatNanoseconds(tookNs)} later`}`;
 }
 
-/** Builds the warning for a job that SIGTERM interrupted. `key` is the job's lock, if the process still held one when it exited. */
+/**
+ * Builds the warning for a job that SIGTERM interrupted. `key` is the job's lock, if the process still held one when it
+ * exited.
+ */
 export function describeAbortedJob(stop: Stop, name: string, key?: string): string {
   const when = key === undefined ? "before its job had an effect" : `while it still held ${redactAndTruncate(key, 80)}`;
   const advice = stop.wasKilled
@@ -30,10 +33,14 @@ export function describeAbortedJob(stop: Stop, name: string, key?: string): stri
   return `A deploy interrupts a job: ${describeShutdown(stop, name)}, ${when}. ${advice}`;
 }
 
-/** Describes the first job that SIGTERM interrupted. Tests with other faults are skipped, since those can leave locks behind too. */
+/**
+ * Describes the first job that SIGTERM interrupted. Tests with other faults are skipped, since those can leave locks
+ * behind too.
+ */
 export function findAbortedJob(trials: readonly RecordedTrial[]): string | undefined {
   const leaderLocks = inferLocks(trials[0]?.events.events ?? []).filter(({ isLeaderLock }) => isLeaderLock);
-  // Ignore locks that are never released even without faults. Use only the first half of the fault-free run, because its own shutdown interrupts jobs.
+  // Ignore locks that are never released even without faults. Use only the first half of the fault-free run, because
+  // its own shutdown interrupts jobs.
   const { holds = [] } = trials[0]?.events ?? {};
   const kept = holds.slice(0, Math.ceil(holds.length / 2)).filter(({ release }) => !release);
   const lasting = [...leaderLocks.map(({ name }) => name), ...kept.map(({ key }) => keyPattern(key))];
@@ -51,13 +58,17 @@ export function findAbortedJob(trials: readonly RecordedTrial[]): string | undef
   return undefined;
 }
 
-/** Whether a signal killed a worker in the middle of a job that has no lock. A clean exit does not count, as the worker may have requeued the job. */
+/**
+ * Whether a signal killed a worker in the middle of a job that has no lock. A clean exit does not count, as the worker
+ * may have requeued the job.
+ */
 function wasKilledMidJob({ marks, workerEvents, events }: IndexedRound, stop: Stop, fault: string): boolean {
   const { inJob, heldSinceNs, keys } = marks("aimed").find(({ detail }) => detail.fault === fault)?.detail ?? {};
   const exit = workerEvents("exited").find((event) => processOf(event) === processOf(stop));
   if (!inJob || heldSinceNs === undefined || keys?.length || !exit?.detail.signal) return false;
   const later = listEffects(events).filter(({ atNs }) => atNs > heldSinceNs);
-  // The job was interrupted only if all later side effects came from other processes. One from an unknown worker could be this job's.
+  // The job was interrupted only if all later side effects came from other processes. One from an unknown worker could
+  // be this job's.
   return later.length > 0 && later.every((effect) => effect.worker > 0 && processOf(effect) !== processOf(stop));
 }
 

@@ -24,7 +24,10 @@ import {
 } from "../record/evidence.ts";
 import type { AppFault, IndexedRound } from "../record/read-round.ts";
 
-/** Why one job was lost or duplicated. `message` states only recorded facts, and `class` names a cause only if those facts prove it. */
+/**
+ * Why one job was lost or duplicated. `message` states only recorded facts, and `class` names a cause only if those
+ * facts prove it.
+ */
 export interface JobDiagnosis {
   class: string;
   message: string;
@@ -54,7 +57,8 @@ export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis 
   if (unit.tick) return diagnoseCronRun(whole, unit, name);
   const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
   if (ignored && seen.length === 0) return diagnoseIdempotencyKeyReuse(whole, ignored);
-  // Check whether the producer used this job id in several batches. If so, the duplicate may come from an earlier batch, which the fault interrupted.
+  // Check whether the producer used this job id in several batches. If so, the duplicate may come from an earlier
+  // batch, which the fault interrupted.
   const isReused = whole.events.some(
     ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
   );
@@ -74,12 +78,16 @@ export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis 
   return diagnoseDuplicate(round, effects);
 }
 
-/** Explains a missed or duplicated cron run. Its side effects are selected by time, because they contain no id for the run. */
+/**
+ * Explains a missed or duplicated cron run. Its side effects are selected by time, because they contain no id for the
+ * run.
+ */
 function diagnoseCronRun(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
   const times = new Set(appliedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
-  // Search all locks, not only the known job locks. A lock that always expires too early is never released, so it was not recognized as one.
+  // Search all locks, not only the known job locks. A lock that always expires too early is never released, so it was
+  // not recognized as one.
   const expired = listLockHolds(round.events).filter(
     ({ grant, lateRelease }) => lateRelease && grant.atNs >= unit.offeredNs,
   );
@@ -139,9 +147,11 @@ function explainLostLock(round: IndexedRound, lost: LockHold, effects: readonly 
     };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
-  // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may expire before the signal is sent.
+  // A targeted fault first holds back the worker's replies, which already stalls it. On a busy machine, the lock may
+  // expire before the signal is sent.
   const faults = round.faults.filter((one) => (findHeldSinceNs(round, one) ?? one.startNs) < endNs);
-  // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
+  // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker
+  // still had time to renew the lock.
   const during = faults
     .filter((one) => isInterruptingFault(one) && one.endNs >= renewal.atNs)
     .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
@@ -204,7 +214,8 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   const commands = round.commands.get(job) ?? [];
   const evidence = buildJobTimeline(round, commands, findJobLockHolds(round, job, []));
   const ofWorkers = commands.filter(({ worker }) => worker > 0);
-  // Ignore workers that exited after the faults had healed. Holdfast restarted those itself, so they did not cause the loss.
+  // Ignore workers that exited after the faults had healed. Holdfast restarted those itself, so they did not cause the
+  // loss.
   const healedNs = (round.marks("healing")[0] ?? round.marks("healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
   for (const command of ofWorkers.toReversed()) {
     const process = processOf(command);
@@ -216,7 +227,8 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const message = `${capitalizeFirstWord(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capitalizeFirstWord(describeExit(end))}.${later ? "" : " No other worker picked up the job."}`;
     const { gets, does } = command.detail;
-    // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
+    // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The
+    // job's own code cannot have skipped it then.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
       round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)

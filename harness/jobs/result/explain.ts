@@ -37,7 +37,8 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
   const hasCause = ({ class: name }: JobDiagnosis) => !/^(unexplained|no effect)$/.test(name);
   const length = ({ evidence }: JobDiagnosis) =>
     new Set(evidence.flatMap(({ worker }) => worker || [])).size > 1 ? evidence.length : 1_000;
-  // Choose one failed job to explain in the report. Prefer one whose cause is known, and then the shortest timeline that involves two workers.
+  // Choose one failed job to explain in the report. Prefer one whose cause is known, and then the shortest timeline
+  // that involves two workers.
   const [best] = units
     .slice(0, MAX_DIAGNOSED_JOBS)
     .map((unit) => diagnoseJob(trial.events, unit))
@@ -143,7 +144,8 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const lastSaid = [...Map.groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
     (all) => all.at(-1)!,
   );
-  // Only Redis's refusals in the second half of the recovery period explain stuck work. Earlier ones were transient, and a log line may quote one of those.
+  // Only Redis's refusals in the second half of the recovery period explain stuck work. Earlier ones were transient,
+  // and a log line may quote one of those.
   const errors = refusals
     .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2 && atNs < endNs)
     .map(({ detail }) => detail.text)
@@ -251,7 +253,10 @@ export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): 
   return `A job waited in ${kept} for more than ${formatNanoseconds(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
-/** Returns the suggested fix for a finding. It mentions an ioredis option only if the program identified its client as ioredis. */
+/**
+ * Returns the suggested fix for a finding. It mentions an ioredis option only if the program identified its client as
+ * ioredis.
+ */
 export function findSuggestedFix(
   finding: Pick<Explanation, "class" | "fix">,
   [baseline]: readonly IndexedRound[],

@@ -1,6 +1,9 @@
 import type { FindingText } from "../../contracts/check.ts";
 
-/** The title, explanation and fix for a class of findings. A class has a `fix` only if every finding in it proves that cause. */
+/**
+ * The title, explanation and fix for a class of findings. A class has a `fix` only if every finding in it proves that
+ * cause.
+ */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
 const STOLEN_LOCK_TEXT = "A third worker can then acquire the lock while its holder is still working.";

@@ -1,4 +1,5 @@
-// Distinguishes a known bug in a queue library from a bug in the user's program. This affects only the message, not the verdict.
+// Distinguishes a known bug in a queue library from a bug in the user's program. This affects only the message, not the
+// verdict.
 import { QUEUES } from "../../service/queues/queues.ts";
 import { listEffects, processOf, type WorkerEvent } from "../../service/record/events.ts";
 import type { Failure } from "../judge/record.ts";

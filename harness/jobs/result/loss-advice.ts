@@ -1,5 +1,5 @@
-// Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps or in its difference from the passing run.
-// test/long/app/advice.test.ts has a broken worker, its fix and a decoy for each.
+// Chooses the fix for a job whose effect is missing. Each rule needs its cause in the job's own steps or in its
+// difference from the passing run. test/long/app/advice.test.ts has a broken worker, its fix and a decoy for each.
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { nameOnceFile } from "../../service/providers/advice.ts";
 import { isCall, isDifferent, mayWrite, splitAtFault } from "./contrast.ts";
@@ -33,7 +33,10 @@ const readTarget = ({ text }: TimelineEntry): string | undefined =>
 export const isRedelivered = ({ timeline = [] }: FailedStep): boolean =>
   timeline.some(({ process }) => process !== timeline[0]!.process);
 
-/** Finds the write from before the fault at which the job's retry stopped: a reply about that key or table differs, and no call follows. */
+/**
+ * Finds the write from before the fault at which the job's retry stopped: a reply about that key or table differs, and
+ * no call follows.
+ */
 function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undefined {
   const { before, after } = splitAtFault(timeline);
   const last = after.findLast((entry) => isDifferent(entry) || isCall(entry));
@@ -41,7 +44,10 @@ function findBlockingWrite({ timeline = [] }: FailedStep): TimelineEntry | undef
   return before.findLast((early) => mayWrite(early) && readTarget(early) === readTarget(last));
 }
 
-/** Whether the retries after two crashes both stopped at the same earlier write, such as a lock. Both then show one mistake. */
+/**
+ * Whether the retries after two crashes both stopped at the same earlier write, such as a lock. Both then show one
+ * mistake.
+ */
 export function isBlockedAlike(one: FailedStep, other: FailedStep): boolean {
   const [first, second] = [one, other].map(findBlockingWrite);
   return first !== undefined && second !== undefined && readTarget(first) === readTarget(second);

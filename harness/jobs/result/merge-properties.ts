@@ -1,11 +1,15 @@
-// Joins the verdicts of the stepped rows and of the timed trials, in a new run and in one that `harness check` judges again.
+// Joins the verdicts of the stepped rows and of the timed trials, in a new run and in one that `harness check` judges
+// again.
 import { type AppResult, listCrashes } from "../../results/app-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 
 const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
 
-/** Merges properties with the same name, and keeps the worst state. "Not tested" beats a pass, because each kind of test covers other faults. */
+/**
+ * Merges properties with the same name, and keeps the worst state. "Not tested" beats a pass, because each kind of test
+ * covers other faults.
+ */
 export function mergeProperties(properties: readonly Property[]): Property[] {
   return [...Map.groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;

@@ -1,4 +1,5 @@
-// Finds what keeps timed trials without a violation from passing, because only the user can settle it. This module does no I/O.
+// Finds what keeps timed trials without a violation from passing, because only the user can settle it. This module does
+// no I/O.
 import { assumeKeys, requireDeclarations, requireObservedEffects } from "../../service/assumptions.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
@@ -9,7 +10,10 @@ import { getSituation } from "../situations.ts";
 /** No program can keep its jobs or data through this fault. It can still recover from it. */
 const DATA_LOSS_FAULT = "redis-kill";
 
-/** A fault of only some setups cannot fail the run unless it is named. Harm that a program can prevent does not pass there either. */
+/**
+ * A fault of only some setups cannot fail the run unless it is named. Harm that a program can prevent does not pass
+ * there either.
+ */
 function listAssumedAbsentFaults(harms: readonly Failure[]): Assumption[] {
   return harms.flatMap(({ excuse, kind, property, trial: { fault } }) => {
     const isLostData = fault === DATA_LOSS_FAULT && (kind === "lost" || kind === "twice" || property === "check");

@@ -36,7 +36,9 @@ export function makeTrialRow(
   };
 }
 
-/** Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued. */
+/**
+ * Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued.
+ */
 export function faultOutcomes(
   { faults, events: round }: RecordedTrial,
   { recoveredAfterMs }: FaultTrialOutcome,

@@ -61,7 +61,10 @@ function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: UserAss
   ];
 }
 
-/** Warns of the first lock that expired while in use after the faults had ended. The fault-free run may simply have had no job that long. */
+/**
+ * Warns of the first lock that expired while in use after the faults had ended. The fault-free run may simply have had
+ * no job that long.
+ */
 function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "aftermath");
   if (!ended) return [];
@@ -70,7 +73,10 @@ function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: UserAssumpt
   ];
 }
 
-/** Warns of a periodic command that a worker stopped sending after a fault. A fault that caused no other failure is preferred as the example. */
+/**
+ * Warns of a periodic command that a worker stopped sending after a fault. A fault that caused no other failure is
+ * preferred as the example.
+ */
 function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string[] {
   const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
   const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];
@@ -83,7 +89,10 @@ function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string
   ];
 }
 
-/** The growth that counts as a leak. Pools and heaps also grow normally, so a value must both double and increase by `least`. */
+/**
+ * The growth that counts as a leak. Pools and heaps also grow normally, so a value must both double and increase by
+ * `least`.
+ */
 const LEAK_THRESHOLDS = [
   { of: "connections", least: 10, unit: "connections to Redis", advice: "Close a client before you replace it." },
   {

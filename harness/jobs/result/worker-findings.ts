@@ -53,7 +53,10 @@ function formatTitle(fault: StagedFault, step: FailedStep): string {
   return `A job repeats its write to ${nameDifferingData(step)[0]} if ${cause}`;
 }
 
-/** A follow-up job has its own options. It can use up its attempts during the refusals, although its origin would outlast them. */
+/**
+ * A follow-up job has its own options. It can use up its attempts during the refusals, although its origin would
+ * outlast them.
+ */
 function hasLastingRetries({ timeline = [] }: FailedStep, plan: AppPlan): boolean {
   const [first, second] = timeline.filter(({ fault }) => fault);
   const hasEndedEarly = second !== undefined && timeline.at(-1)!.atMs - first!.atMs < MIN_OUTAGE_MS;

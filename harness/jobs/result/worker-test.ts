@@ -1,4 +1,5 @@
-// Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This module does no I/O.
+// Adds what was observed of one stepped job to the result of the timed trials: its rows, findings and verdict. This
+// module does no I/O.
 
 import { CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
@@ -186,8 +187,8 @@ function describeLimit(plan: AppPlan, fault: StagedFault, steps: readonly CrashS
 }
 
 /**
- * Whether a row that could not run makes the verdict UNKNOWN. Otherwise the result names it as not tested, because the user's own check, or a
- * timed trial, still decides something.
+ * Whether a row that could not run makes the verdict UNKNOWN. Otherwise the result names it as not tested, because the
+ * user's own check, or a timed trial, still decides something.
  */
 export function isRequired(plan: AppPlan, seen: WorkerObservations, fault: string): boolean {
   const { workerFaults, hasStubs, effects, check, assume, given } = plan;
@@ -288,7 +289,10 @@ function listProperties(
   return [...ofRedelivery, ...violated, coverage];
 }
 
-/** The first failed step with each outcome. A half-done job is no defect of its own if its retry stopped where a lost job's did. */
+/**
+ * The first failed step with each outcome. A half-done job is no defect of its own if its retry stopped where a lost
+ * job's did.
+ */
 function pickShownSteps(failed: readonly FailedStep[]): FailedStep[] {
   const lost = failed.find(({ outcome }) => outcome === "lost");
   const distinct = failed.filter((step) => step.outcome !== "half-done" || !lost || !isBlockedAlike(lost, step));

@@ -1,5 +1,5 @@
-// Compares a job's effects with those of its run without a fault. A call is compared with its content, after its provider has dropped
-// the repeats that it recognizes. This module does no I/O.
+// Compares a job's effects with those of its run without a fault. A call is compared with its content, after its
+// provider has dropped the repeats that it recognizes. This module does no I/O.
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatMasked, subtractMultiset } from "../../races/judge/compare.ts";
 import { collectValuesByField, findVolatileFields } from "../../races/judge/noise.ts";
@@ -45,7 +45,9 @@ function toTables(effects: readonly JobEffect[]): Tables {
   );
 }
 
-/** Keeps the effects that a provider carries out, and pairs each one that it ignores with the first that had its key. */
+/**
+ * Keeps the effects that a provider carries out, and pairs each one that it ignores with the first that had its key.
+ */
 function deduplicate(effects: readonly JobEffect[]): { applied: JobEffect[]; ignored: [JobEffect, JobEffect][] } {
   const [applied, ignored]: [JobEffect[], [JobEffect, JobEffect][]] = [[], []];
   for (const effect of effects.flatMap(splitBatch)) {
@@ -69,7 +71,10 @@ export class EffectComparer {
   /** The fields of calls that differ between control runs, such as times and random ids. */
   private readonly noise = new Set<string>();
   private readonly ignored: readonly string[];
-  /** False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then only counted. */
+  /**
+   * False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then
+   * only counted.
+   */
   private hasStableNames = true;
   private comparesContent = true;
 
@@ -121,7 +126,8 @@ export class EffectComparer {
       else mismatch.repeated.push(difference);
     }
     for (const [effect, first] of this.comparesContent ? ignored : []) {
-      // A provider that compares the content rejects even a new timestamp. Any other drops the call, which matters only if it had news.
+      // A provider that compares the content rejects even a new timestamp. Any other drops the call, which matters only
+      // if it had news.
       if (effect.providerKey?.rejectChange && !haveSameParameters(effect.call!, first.call!))
         mismatch.reused.push({ ...this.contrast(effect, first), isOutlier: false });
       else if (this.describe(effect) !== this.describe(first))

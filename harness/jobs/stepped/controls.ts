@@ -1,4 +1,5 @@
-// The control runs, which decide what a crash is not to blame for. Only the first always runs. The others run when there is a difference to explain.
+// The control runs, which decide what a crash is not to blame for. Only the first always runs. The others run when
+// there is a difference to explain.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../service/clock.ts";
@@ -20,7 +21,10 @@ const RERUNS_PER_OUTLIER = 3;
 /** How long a reply is held to see whether the job sends further calls without it. */
 const HELD_REPLY_MS = 300;
 
-/** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
+/**
+ * Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between
+ * runs. @throws UntestableJob
+ */
 export async function rerunJob(
   testbed: CrashTestbed,
   recording: JobRecording,
@@ -77,7 +81,10 @@ export class ControlRuns {
     return last === claim ? undefined : last;
   }
 
-  /** If the job writes a date, learns that early. Otherwise the first recovery on another day would wait for the recorded date in vain. */
+  /**
+   * If the job writes a date, learns that early. Otherwise the first recovery on another day would wait for the
+   * recorded date in vain.
+   */
   async anticipateDates(): Promise<void> {
     const { queued, finished } = this.job.recording;
     const values = [...diffFields(queued, finished).values()].flatMap(({ change }) => [...change.keys()]);
@@ -130,7 +137,10 @@ export class ControlRuns {
     return listFieldNames(Object.values(this.judge.compare(state, recovery)).flat());
   }
 
-  /** The crash right after the claim is itself a control run: no work has been done, so what differs is the queue's bookkeeping. */
+  /**
+   * The crash right after the claim is itself a control run: no work has been done, so what differs is the queue's
+   * bookkeeping.
+   */
   private learnIfClaim(state: CrashState, recovery: Recovery): void {
     const { recording } = this.job;
     const { queued, finished, states } = recording;
@@ -141,7 +151,8 @@ export class ControlRuns {
       if (state === dequeue) this.judge.learnFromClaim(state, recovery);
       return;
     }
-    // Some workers take a job without a write, so that their first write is work. A claim hides the job for a while, or sets a temporary marker.
+    // Some workers take a job without a write, so that their first write is work. A claim hides the job for a while, or
+    // sets a temporary marker.
     const wrong = this.listWrongFields(state, recovery);
     const later = diffFields(state.snapshot, finished);
     const hasMarker = [...diffFields(queued, state.snapshot).keys()].some(
@@ -155,7 +166,10 @@ export class ControlRuns {
       this.judge.learnFromClaim(state, recovery);
   }
 
-  /** The recovery's periods up to the last in which a wrong field changed. Time cannot be to blame for a value that stayed as the crash left it. */
+  /**
+   * The recovery's periods up to the last in which a wrong field changed. Time cannot be to blame for a value that
+   * stayed as the crash left it.
+   */
   private listSuspectPeriods(state: CrashState, recovery: Recovery): PlayedPeriod[] {
     const { snapshots, periods } = recovery;
     const wrong = this.listWrongFields(state, recovery);

@@ -37,7 +37,10 @@ export class CrashPointTester {
   private readonly recoveries = new Map<CrashState, Recovery>();
   private readonly selectInFlight: SelectCalls | undefined;
 
-  /** @param selectInFlight the calls that the fault kept the worker from recording, so that it cannot avoid repeating them. By default, those before a crash */
+  /**
+   * @param selectInFlight the calls that the fault kept the worker from recording, so that it cannot avoid repeating
+   * them. By default, those before a crash
+   */
   constructor(job: TimedJob, judge: RecoveryChecker, selectInFlight?: SelectCalls) {
     this.selectInFlight = selectInFlight;
     this.job = job;
@@ -102,7 +105,10 @@ export class CrashPointTester {
     return [...new Map(all.map((one) => [one.field, one])).values()];
   }
 
-  /** Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave the same data, so they share one recovery. */
+  /**
+   * Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave
+   * the same data, so they share one recovery.
+   */
   private buildRows(state: CrashState, recovery: Recovery): CrashStep[] {
     const { command, statement, changed, effectsBefore, effectsAfter } = state;
     const { guarantee = "exactly-once", recoverWithinMs } = this.plan;
@@ -120,7 +126,8 @@ export class CrashPointTester {
         backAfterMs: recovery.backAfterMs,
         ...this.findOutcome(crash, recovery, recovery.isLate === true && newEffects === 0),
       };
-      // The providers answered the new workers as if all of the state's calls had arrived, which is not true of this row.
+      // The providers answered the new workers as if all of the state's calls had arrived, which is not true of this
+      // row.
       const isForeign = ({ key, wasRejected }: JobEffect) => wasRejected && !earlier.some((one) => one.key === key);
       const isMisled = earlier.length < effectsAfter.length && listAllEffects(crash, recovery).some(isForeign);
       if (isMisled && step.outcome !== "safe") return { after: step.after, changed: step.changed, outcome: "unknown" };
@@ -148,7 +155,10 @@ export class CrashPointTester {
     });
   }
 
-  /** A known queue acknowledges a job after its handler has returned. A line that comes later, as from a `completed` listener, is not the job's work. */
+  /**
+   * A known queue acknowledges a job after its handler has returned. A line that comes later, as from a `completed`
+   * listener, is not the job's work.
+   */
   private isLoggedLate(state: CrashState): boolean {
     const { recording } = this.job;
     const last = recording.states.findLastIndex(({ snapshot }) => !isCompleted(recording, snapshot));
@@ -198,7 +208,8 @@ export class CrashPointTester {
   private tell(state: CrashState, newEffects: number, recovery: Recovery): TimelineEntry[] {
     const { atMs, timeline, command, effectsBefore } = state;
     const recorded = atMs === undefined ? [] : (this.job.recording.timeline ?? []);
-    // A call that the job does not await may arrive while a later write is paused. It had not happened when that write was sent.
+    // A call that the job does not await may arrive while a later write is paused. It had not happened when that write
+    // was sent.
     const calls = recorded.filter(({ kind }) => kind === "output");
     const unsent = calls.slice(effectsBefore.length + newEffects);
     const lastCallMs = newEffects > 0 ? (calls[effectsBefore.length + newEffects - 1]?.atMs ?? 0) : 0;
@@ -219,7 +230,8 @@ export class CrashPointTester {
     if (reused.length > 0) return { outcome: "key reused", ...describeDifferences(reused.slice(0, 1)) };
     if (blocksQueue)
       return { outcome: "blocks the queue", storedIn: listCrashLeftovers(recording, state.snapshot, last) };
-    // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
+    // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee
+    // forbids.
     if (missing.length > 0 && (repeated.length === 0 || this.plan.guarantee !== "at-most-once")) {
       const outcome = state.effectsBefore.length + last.effects.length > 0 ? "half-done" : "lost";
       return { outcome, ...describeDifferences(missing), storedIn: listJobHolders(recording, last), waitedMs };

@@ -1,4 +1,5 @@
-// Judges the calls that a job makes only after a provider's fault, such as an alert or a failover. This module does no I/O.
+// Judges the calls that a job makes only after a provider's fault, such as an alert or a failover. This module does no
+// I/O.
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import { assumeFallback, assumeHarmless, isDeclared } from "../../service/assumptions.ts";
 import type { AppPlan } from "../../service/plan.ts";
@@ -13,8 +14,9 @@ export interface FaultedCall {
 }
 
 /**
- * A job that gives a call up and makes another may be failing over. That is right after a refusal, and does the work twice after a lost
- * reply. Beside a retry, the other call is more likely an alert. The run cannot tell what a call means, so the user declares it.
+ * A job that gives a call up and makes another may be failing over. That is right after a refusal, and does the work
+ * twice after a lost reply. Beside a retry, the other call is more likely an alert. The run cannot tell what a call
+ * means, so the user declares it.
  */
 export function judgeExtraCalls(
   step: CrashStep,

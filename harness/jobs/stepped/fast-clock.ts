@@ -1,5 +1,6 @@
-// Runs the workers on a fast clock, which reaches the sweepers that clock jumps miss: those that use a timer or count their polls.
-// It also shortens every timeout and lease in the workers, so it may only show whether a stored job returns.
+// Runs the workers on a fast clock, which reaches the sweepers that clock jumps miss: those that use a timer or count
+// their polls. It also shortens every timeout and lease in the workers, so it may only show whether a stored job
+// returns.
 
 import { filterPidsWithTcpSockets, hasOneTimerThread } from "../../core/supervisor/process-details.ts";
 import { MAX_REAL_WAIT_MS } from "../../service/clock-jumps.ts";
@@ -12,9 +13,15 @@ export const FULL_FAST_WAIT_MS = 4_200_000;
 /** How often the servers' clocks catch up with the workers', which ends blocking reads and TTLs. */
 const SERVER_CLOCK_INTERVAL_MS = 10;
 const SNAPSHOT_INTERVAL_MS = 250;
-/** A round trip does not speed up, so workers that poll often are never idle. For them, each packet counts as this much of the wait. */
+/**
+ * A round trip does not speed up, so workers that poll often are never idle. For them, each packet counts as this much
+ * of the wait.
+ */
 const WAIT_PER_PACKET_MS = 100;
-/** The wait for a sweeper that runs every 15 minutes. A sweeper that counts its polls gets this long without the time lost to a busy machine. */
+/**
+ * The wait for a sweeper that runs every 15 minutes. A sweeper that counts its polls gets this long without the time
+ * lost to a busy machine.
+ */
 export const FAST_WAIT_MS = 960_000;
 /** Workers that exit this often cannot run on the fast clock. */
 const MAX_EXITS = 3;
@@ -25,7 +32,10 @@ interface FastRun {
   snapshot: Snapshot;
   /** How much time passed on the workers' clock. */
   elapsedMs: number;
-  /** Whether the workers' timers evidently kept running. libfaketime can freeze a thread in a timed wait, such as Python's `Event.wait`. */
+  /**
+   * Whether the workers' timers evidently kept running. libfaketime can freeze a thread in a timed wait, such as
+   * Python's `Event.wait`.
+   */
   hasRunTimers: boolean;
 }
 
@@ -37,7 +47,10 @@ export class FastClock {
     this.job = job;
   }
 
-  /** Restarts the workers on the fast clock, and lets them run for at least `waitMs` of their own time, or until `isDone`. */
+  /**
+   * Restarts the workers on the fast clock, and lets them run for at least `waitMs` of their own time, or until
+   * `isDone`.
+   */
   async run(waitMs: number, isDone: (now: Snapshot) => boolean, from?: Snapshot): Promise<FastRun> {
     const { testbed } = this.job;
     const { traffic, processes, data } = testbed.deployment;
@@ -73,7 +86,10 @@ export class FastClock {
     return { snapshot, elapsedMs: elapsedMs() - firstPacketMs, hasRunTimers };
   }
 
-  /** A control run: whether the workers can do a job on the fast clock at all, despite their shortened timeouts. It replaces the current data. */
+  /**
+   * A control run: whether the workers can do a job on the fast clock at all, despite their shortened timeouts. It
+   * replaces the current data.
+   */
   async canDoJob(): Promise<boolean> {
     const { queued, finished } = this.job.recording;
     const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;

@@ -1,5 +1,5 @@
-// Reduces a snapshot to fields, the unit in which the crash test compares data. A field is a column, a Redis key pattern, or a path inside
-// a hash or JSON value: `orders.refunded`, `Redis user:*.credit`.
+// Reduces a snapshot to fields, the unit in which the crash test compares data. A field is a column, a Redis key
+// pattern, or a path inside a hash or JSON value: `orders.refunded`, `Redis user:*.credit`.
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { collectValuesByField } from "../../races/judge/noise.ts";
 import type { Row, Table } from "../../service/data/outcome.ts";

@@ -1,4 +1,5 @@
-// Removes heartbeats from a recorded job. A crash after a heartbeat is the same as a crash before it. This module does no I/O.
+// Removes heartbeats from a recorded job. A crash after a heartbeat is the same as a crash before it. This module does
+// no I/O.
 
 import { keyPattern } from "../../redis/commands.ts";
 import { hasRole } from "../../service/queues/queues.ts";
@@ -6,11 +7,17 @@ import type { RecoveryChecker } from "./judge.ts";
 import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
 import { listChangedData } from "./snapshot.ts";
 
-/** Whether a step has all writes of another, and more. Timing decides whether a heartbeat shares a step with one of the job's writes. */
+/**
+ * Whether a step has all writes of another, and more. Timing decides whether a heartbeat shares a step with one of the
+ * job's writes.
+ */
 const includesWrites = ({ writeKinds: all = [] }: CrashState, { writeKinds: some = [] }: CrashState): boolean =>
   some.length > 0 && all.length > some.length && some.every((kind) => all.includes(kind));
 
-/** A heartbeat is a write that the workers also send without a job, and that only refreshes values which are not compared. */
+/**
+ * A heartbeat is a write that the workers also send without a job, and that only refreshes values which are not
+ * compared.
+ */
 export function removeHeartbeats(recording: JobRecording, judge: RecoveryChecker): void {
   const { empty, queued, states, library } = recording;
   const dequeue = findDequeue(recording);

@@ -3,8 +3,9 @@ import { descendantsOf, identifyProcess, type ProcessIdentity } from "../../core
 import type { Deployment } from "../../service/host/deployment.ts";
 
 /**
- * Lists the processes that may run jobs for a parent that talks to the queue, as in Celery's pool. They have their parent's executable, unlike
- * a tool such as esbuild. A parent without a connection, such as npm, cannot acknowledge a dead child's job.
+ * Lists the processes that may run jobs for a parent that talks to the queue, as in Celery's pool. They have their
+ * parent's executable, unlike a tool such as esbuild. A parent without a connection, such as npm, cannot acknowledge a
+ * dead child's job.
  */
 export function listJobChildren({ processes }: Deployment): ProcessIdentity[] {
   return processes.listPids().flatMap((pid) => {

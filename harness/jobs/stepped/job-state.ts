@@ -1,4 +1,5 @@
-// Tells the state of the recorded job in a known queue. With any other queue, these functions find nothing. This module does no I/O.
+// Tells the state of the recorded job in a known queue. With any other queue, these functions find nothing. This module
+// does no I/O.
 import type { CrashStep } from "../../results/app-schema.ts";
 import { identifyJob, type KnownJob } from "../../service/queues/known-job.ts";
 import {
@@ -21,7 +22,9 @@ interface Recording {
 export const usesKnownQueue = ({ states }: Recording): boolean =>
   states.some(({ snapshot }) => listKnownJobs(snapshot).length > 0);
 
-/** The follow-up jobs that outlast the recorded job: those with a long delay, and those for workers outside this run. */
+/**
+ * The follow-up jobs that outlast the recorded job: those with a long delay, and those for workers outside this run.
+ */
 const listLeftJobs = ({ finished }: Pick<Recording, "finished">): KnownJob[] => listKnownJobs(finished).filter(isOpen);
 
 /** Whether a job is like one that outlasts the recorded job. Its id may differ between runs. */

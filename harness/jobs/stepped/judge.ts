@@ -1,7 +1,7 @@
 // Compares the data and side effects after a crash and recovery with those of control runs. This module does no I/O.
 //
-// A write is *repeated* if its field has all of the job's work and more: additional values, or a number that went too far.
-// Any other wrong value means that a write is *missing*.
+// A write is *repeated* if its field has all of the job's work and more: additional values, or a number that went too
+// far. Any other wrong value means that a write is *missing*.
 
 import { TIMESTAMP_SLACK_MS } from "../../races/judge/noise.ts";
 import { JUMPS_MS } from "../../service/clock-jumps.ts";
@@ -34,7 +34,10 @@ export interface Aftermath {
 
 type Crash = Pick<CrashState, "snapshot" | "effectsBefore">;
 
-/** A key with a shorter TTL is never compared, because on a busy machine it can be written and expire between two snapshots. */
+/**
+ * A key with a shorter TTL is never compared, because on a busy machine it can be written and expire between two
+ * snapshots.
+ */
 const MIN_COMPARED_TTL_MS = 15_000;
 
 const REASONS = {
@@ -69,10 +72,15 @@ export class RecoveryChecker {
   readonly effects: EffectComparer;
   private readonly recording: JobRecording;
   private readonly ignored: readonly string[] | "all data";
-  /** Set for a run in which a provider failed a call. It tells what a field is if it has more than one delivery writes. */
+  /**
+   * Set for a run in which a provider failed a call. It tells what a field is if it has more than one delivery writes.
+   */
   private classifySurplus: ((name: string, field: Field) => "repeated" | "additional" | undefined) | undefined;
   private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
-  /** The fields whose values vary between control runs, such as ids. How often they were written is still compared, as is the size of a number or time. */
+  /**
+   * The fields whose values vary between control runs, such as ids. How often they were written is still compared, as
+   * is the size of a number or time.
+   */
   private readonly volatile = new Set<string>();
   /** The fields that a control run has shown to be incomparable, with the reason. */
   private readonly noise = new Map<string, string>();
@@ -102,8 +110,9 @@ export class RecoveryChecker {
   }
 
   /**
-   * Returns a checker for a run in which a provider failed a call. A write that the job made before that call must not be repeated. Any
-   * other surplus comes from its error path, and may be a log of the failure or a refund. Only its author knows.
+   * Returns a checker for a run in which a provider failed a call. A write that the job made before that call must not
+   * be repeated. Any other surplus comes from its error path, and may be a log of the failure or a refund. Only its
+   * author knows.
    * @param beforeCall the data when the call was sent
    */
   forFailedCall(beforeCall?: Snapshot): RecoveryChecker {
@@ -150,7 +159,10 @@ export class RecoveryChecker {
     }
   }
 
-  /** Learns the queue's bookkeeping from the end of a run that crashed right after the claim. A write of the job that is absent there is never bookkeeping. */
+  /**
+   * Learns the queue's bookkeeping from the end of a run that crashed right after the claim. A write of the job that is
+   * absent there is never bookkeeping.
+   */
   learnFromClaim(claim: CrashState, aftermath: Aftermath): void {
     const { missing, repeated } = this.compare(claim, aftermath);
     const end = aftermath.snapshots.at(-1)!;
@@ -203,7 +215,8 @@ export class RecoveryChecker {
       const judged = history.find((one) => !isAged(one)) ?? end;
       if (this.isSame(name, judged, finished)) continue;
       const isRepeat = !isAged(judged) && this.isRepeat(name, field, judged, crash.snapshot, aftermath);
-      // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
+      // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of
+      // that.
       if (!isRepeat && isAged(end) && this.readChange(name, end).size > 0) continue;
       const isSurplus = hasFailedCall && (isRepeat || !this.isWritten(name, finished));
       const kind = isSurplus ? classifySurplus(name, field) : isRepeat ? "repeated" : "missing";
@@ -233,8 +246,8 @@ export class RecoveryChecker {
   }
 
   /**
-   * Selects the snapshots from the crash until a key that the dead worker wrote has expired. Selects none if the key was written anew after that.
-   * A key that the dead worker never wrote is like one that has expired, as with a cache.
+   * Selects the snapshots from the crash until a key that the dead worker wrote has expired. Selects none if the key
+   * was written anew after that. A key that the dead worker never wrote is like one that has expired, as with a cache.
    */
   private selectBeforeExpiry(name: string, field: Field, newestFirst: readonly Snapshot[]): Snapshot[] {
     const crash = newestFirst.at(-1)!;
@@ -243,7 +256,10 @@ export class RecoveryChecker {
     return written[0]!.timeMs < crash.timeMs + readTtlMs(field, crash) ? written : [];
   }
 
-  /** Compares the size of a varying value that the dead worker had written. New workers write any other value just as a control run does. */
+  /**
+   * Compares the size of a varying value that the dead worker had written. New workers write any other value just as a
+   * control run does.
+   */
   private compareSize(name: string, newestFirst: readonly Snapshot[]): "missing" | "repeated" | undefined {
     const { queued, finished } = this.recording;
     if (!this.volatile.has(name) || !this.isWritten(name, newestFirst.at(-1)!)) return undefined;
@@ -272,7 +288,8 @@ export class RecoveryChecker {
     const { states, finished } = this.recording;
     const [seen, expected] = [this.readChange(name, now), this.readChange(name, finished)];
     if (!states.some(({ snapshot }) => this.isSame(name, now, snapshot))) return exceeds(seen, expected);
-    // The job passes through this value, so it seems unfinished. But +10, a crash, +10 and -10 also end there, with no write missing.
+    // The job passes through this value, so it seems unfinished. But +10, a crash, +10 and -10 also end there, with no
+    // write missing.
     const writes = states.filter(
       ({ snapshot }, index) => index > 0 && !this.isSame(name, snapshot, states[index - 1]!.snapshot),
     );

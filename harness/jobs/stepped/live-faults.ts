@@ -1,5 +1,6 @@
-// Stages the faults that a worker lives to react to: SIGTERM, a provider that refuses, and a lost reply. The worker gets time for its
-// own retries. If the job has not ended by then, the crash test's recovery decides whether it ever returns.
+// Stages the faults that a worker lives to react to: SIGTERM, a provider that refuses, and a lost reply. The worker
+// gets time for its own retries. If the job has not ended by then, the crash test's recovery decides whether it ever
+// returns.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { keyPattern } from "../../redis/commands.ts";
@@ -25,14 +26,19 @@ import { type Staging, stageOnWorkers } from "./staging.ts";
 import { listWriteKinds } from "./stepper.ts";
 import { isSameRoute } from "./testbed.ts";
 
-/** How long the provider delays its reply after SIGTERM, so that a worker which does not wait for its job exits first. */
+/**
+ * How long the provider delays its reply after SIGTERM, so that a worker which does not wait for its job exits first.
+ */
 const REPLY_DELAY_MS = 500;
 /** How long a worker may sleep before it retries a call by itself. */
 const OWN_RETRY_WAIT_MS = 35_000;
 
 /** The 503s of a job's first call to each route last at least this long. */
 export const MIN_OUTAGE_MS = 2_000;
-/** A provider recovers after this many refusals or this long, even if the attempt goes on, so that a worker which never gives up can finish. */
+/**
+ * A provider recovers after this many refusals or this long, even if the attempt goes on, so that a worker which never
+ * gives up can finish.
+ */
 const MAX_REFUSALS = 12;
 const MAX_REFUSAL_MS = 8_000;
 
@@ -139,7 +145,8 @@ async function stageTermination(
   }
   signal.throwIfAborted();
   if (!isSignalled) return NOT_REACHED;
-  // Many workers finish their job but never exit, because a connection stays open. The rest of their grace period would change nothing.
+  // Many workers finish their job but never exit, because a connection stays open. The rest of their grace period would
+  // change nothing.
   const endMs = performance.now() + STOP_GRACE_MS;
   // A closed worker takes no further job, such as a follow-up, and a process without a connection cannot finish one.
   const mayFinish = (now: Snapshot) =>
@@ -151,9 +158,10 @@ async function stageTermination(
 
 /**
  * Gives each of the job's outside calls a fault, in separate runs.
- * A job that survives the errors then gets a rate limit at each of its endpoints, and failed entries in each batch. A job that retries a lost reply by itself, as SDKs do, then
- * has those retries refused, because the queue's next attempt may send another idempotency key. If its provider rejects a concurrent repeat,
- * the retry also arrives while the first call is still running.
+ * A job that survives the errors then gets a rate limit at each of its endpoints, and failed entries in each batch. A
+ * job that retries a lost reply by itself, as SDKs do, then has those retries refused, because the queue's next attempt
+ * may send another idempotency key. If its provider rejects a concurrent repeat, the retry also arrives while the first
+ * call is still running.
  */
 export async function failEachCall(
   prepared: PreparedJob,
@@ -278,7 +286,10 @@ class FaultyProvider {
     return fault;
   }
 
-  /** Any queue stores the end of an attempt, so changed data is taken for it. A job that stores its own tries thus gets a shorter outage. */
+  /**
+   * Any queue stores the end of an attempt, so changed data is taken for it. A job that stores its own tries thus gets
+   * a shorter outage.
+   */
   private async isInAttempt(): Promise<boolean> {
     const { testbed, recording } = this.job;
     if (this.isHealed) return false;

@@ -1,4 +1,5 @@
-// Outlasts a job's own retries on the fast clock, so that its error path runs. Slack's SDK, for example, retries for half an hour.
+// Outlasts a job's own retries on the fast clock, so that its error path runs. Slack's SDK, for example, retries for
+// half an hour.
 import type { CrashStep } from "../../results/app-schema.ts";
 import type { CrashPointTester } from "./crash-point.ts";
 import { FAST_CLOCK_SPEED, FULL_FAST_WAIT_MS } from "./fast-clock.ts";
@@ -13,8 +14,9 @@ import { isSameRoute } from "./testbed.ts";
 const MAX_REFUSALS = 200;
 
 /**
- * Refuses a call until the job's attempt ends. Only a job that then completes is judged, and only for a loss: the fast clock also shortens
- * timeouts, which may cause any other harm. The servers keep their real speed, so that no lock expires.
+ * Refuses a call until the job's attempt ends. Only a job that then completes is judged, and only for a loss: the fast
+ * clock also shortens timeouts, which may cause any other harm. The servers keep their real speed, so that no lock
+ * expires.
  * @param refused the call, with the number of calls that are carried out before it
  * @returns the losses. Undefined if the run could not show what the job does when it gives up
  */

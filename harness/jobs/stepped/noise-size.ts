@@ -21,8 +21,9 @@ function readQuantities(values: readonly string[]): { size: number; isTime: bool
 }
 
 /**
- * Tells whether a value went further than in the control runs (`repeated`) or less far (`missing`), by more than their spread explains.
- * A time may also have followed the clock. Returns undefined for noise, and for values without a size, such as tokens.
+ * Tells whether a value went further than in the control runs (`repeated`) or less far (`missing`), by more than their
+ * spread explains. A time may also have followed the clock. Returns undefined for noise, and for values without a size,
+ * such as tokens.
  * @param slackMs how long before a snapshot the job may have read the clock
  */
 export function classifyOutlier(

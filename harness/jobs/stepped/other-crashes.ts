@@ -1,4 +1,5 @@
-// Stages the two crashes that one job's snapshots cannot show: only the job's child process dies, and a worker dies with several jobs.
+// Stages the two crashes that one job's snapshots cannot show: only the job's child process dies, and a worker dies
+// with several jobs.
 
 import { ranOnProcessorMs } from "../../core/process-state.ts";
 import { signalProcess } from "../../core/supervisor/process-identity.ts";
@@ -56,7 +57,10 @@ export const toState = (
   effectsAfter: effects,
 });
 
-/** Steps paused workers, and yields the state after each round trip or poll. It ends if they go too long without a side effect. */
+/**
+ * Steps paused workers, and yields the state after each round trip or poll. It ends if they go too long without a side
+ * effect.
+ */
 export async function* stepWorkers(
   { testbed, recording, idleLimitMs }: TimedJob,
   from: Snapshot,
@@ -83,7 +87,9 @@ function resembles(step: CrashState, recorded: CrashState, dequeue: CrashState |
   );
 }
 
-/** Kills the child process in the middle of the job, as the kernel does when memory runs out, and lets its parent react. */
+/**
+ * Kills the child process in the middle of the job, as the kernel does when memory runs out, and lets its parent react.
+ */
 export async function killJobChild(job: TimedJob): Promise<StagedCrash> {
   const { testbed, recording } = job;
   const { deployment } = testbed;
@@ -121,7 +127,8 @@ export async function killJobChild(job: TimedJob): Promise<StagedCrash> {
 }
 
 /**
- * Runs three jobs, and saves two states in which the worker holds several: before the first job's side effect, and before the second's.
+ * Runs three jobs, and saves two states in which the worker holds several: before the first job's side effect, and
+ * before the second's.
  * @param claim the step after which the queue returns a single job
  */
 export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefined): Promise<StagedCrash> {
@@ -170,7 +177,8 @@ async function runSeveralJobs(job: TimedJob, claim: CrashState, dequeue: CrashSt
     if (taken > held) [held, states[0]] = [taken, { ...step, command: `taking ${taken} jobs` }];
     if (effects.length === effectsPerJob) states[1] = { ...step, command: `finishing 1 of ${held} jobs` };
   }
-  // A known queue's workers can serve the next situation if they finish these jobs, which saves time unless the jobs are slow.
+  // A known queue's workers can serve the next situation if they finish these jobs, which saves time unless the jobs
+  // are slow.
   const isWorthFinishing = usesKnownQueue(recording) && CRASH_IDS.batch.length * recording.longestIdleMs < job.jobMs;
   if (held < 2 && !isWorthFinishing) return ONE_JOB_AT_A_TIME;
   deployment.traffic.gate.open();

@@ -29,7 +29,10 @@ export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "
   /** Whether the job's first side effect had happened when this write was complete. */
   followsEffect?: boolean;
   snapshot: Snapshot;
-  /** The job's side effects so far, such as HTTP calls: before the command that produced this snapshot, and (`effectsAfter`) before the next write. */
+  /**
+   * The job's side effects so far, such as HTTP calls: before the command that produced this snapshot, and
+   * (`effectsAfter`) before the next write.
+   */
   effectsBefore: JobEffect[];
   effectsAfter: JobEffect[];
 }
@@ -44,7 +47,10 @@ export interface JobRecording {
   states: CrashState[];
   /** The commands that the job repeated so often that a crash was tested after only some of the repetitions. */
   sampledCommands: string[];
-  /** The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is sleeping. */
+  /**
+   * The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is
+   * sleeping.
+   */
   longestIdleMs: number;
   /** The longest of those gaps in which no known queue showed a running or waiting job. */
   longestRestMs: number;
@@ -65,15 +71,22 @@ const UNRESTORED_STORE =
 const MAX_CRASH_STATES = 40;
 /** A write that still repeats this long after the job's last step comes from a timer. */
 const PERIODIC_AFTER_IDLE_MS = 500;
-/** If the same write repeats, a crash is tested after only this many repetitions: more for a loop in the job than for a heartbeat or poll. */
+/**
+ * If the same write repeats, a crash is tested after only this many repetitions: more for a loop in the job than for a
+ * heartbeat or poll.
+ */
 const MAX_SNAPSHOTS_PER_REPEATED_WRITE = { job: 6, background: 1 };
 
-/** Runs one job command by command, and snapshots the data after each write. @throws UntestableJob if the job cannot be run that way */
+/**
+ * Runs one job command by command, and snapshots the data after each write. @throws UntestableJob if the job cannot be
+ * run that way
+ */
 export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const { deployment } = testbed;
   const { plan, backgroundWindowMs } = deployment.options;
   const empty = await testbed.takeSnapshot();
-  // Repeat the job whose effects are known, if there is one. Rows that the user has prepared may exist only for that id.
+  // Repeat the job whose effects are known, if there is one. Rows that the user has prepared may exist only for that
+  // id.
   await addJob(deployment, testbed.job ? REDELIVERED_ID : CRASH_IDS.job);
   const queued = await testbed.takeSnapshot();
   if (listChangedData(empty, queued).length === 0)
@@ -153,7 +166,10 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   };
 }
 
-/** Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed, because their text says little. */
+/**
+ * Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed,
+ * because their text says little.
+ */
 function formatStepLabel(command: string | undefined, changed: readonly string[]): string {
   const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "command";
   if (verb === undefined) return command!;
@@ -165,7 +181,9 @@ function formatStepLabel(command: string | undefined, changed: readonly string[]
     .join(", ")}${places.length > 2 ? ", ..." : ""})`;
 }
 
-/** Numbers the job's steps that have the same label in the report, as happens when two Lua scripts change the same keys. */
+/**
+ * Numbers the job's steps that have the same label in the report, as happens when two Lua scripts change the same keys.
+ */
 export function numberRepeatedCommands(states: readonly CrashState[]): void {
   for (const same of Map.groupBy(states, ({ command }) => command).values())
     if (same.length > 1)
@@ -174,7 +192,10 @@ export function numberRepeatedCommands(states: readonly CrashState[]): void {
 
 const identifyWrite = ({ writeKinds, changed }: CrashState): string => `${writeKinds} ${changed.map(keyPattern)}`;
 
-/** The first step that changed what the producer had stored. A library's wake-up signal, such as BullMQ's marker, is not the job. */
+/**
+ * The first step that changed what the producer had stored. A library's wake-up signal, such as BullMQ's marker, is not
+ * the job.
+ */
 export function findDequeue({ empty, queued, states, library }: JobRecording): CrashState | undefined {
   const produced = listChangedData(empty, queued).filter(
     (place) => !(library?.owns(place) && hasRole("noJobs", place)),
@@ -186,7 +207,10 @@ class StateRecorder {
   readonly states: CrashState[] = [];
   readonly sampledCommands = new Set<string>();
   latest: Snapshot;
-  /** The most recent point at which a crash could be tested. It is not added to `states` if it only repeats an earlier write. */
+  /**
+   * The most recent point at which a crash could be tested. It is not added to `states` if it only repeats an earlier
+   * write.
+   */
   private current: CrashState;
   private readonly countChange = createCounter();
 
@@ -211,7 +235,10 @@ class StateRecorder {
     if (!this.states.includes(this.current)) this.states.push(this.current);
   }
 
-  /** Records the data after one step of the job. Returns true if the step changed it in a new way, so that a crash at this point must be tested. */
+  /**
+   * Records the data after one step of the job. Returns true if the step changed it in a new way, so that a crash at
+   * this point must be tested.
+   */
   noteData({ command, effects, files: _, ...step }: JobStep, snapshot: Snapshot, isAfterJob: boolean): boolean {
     const { isBackground } = step;
     const changed = listChangedData(this.latest, snapshot);

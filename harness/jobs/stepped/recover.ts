@@ -1,4 +1,5 @@
-// Restores the data that a crash would leave, and starts new workers with the clock further and further ahead, until the job finishes or is clearly lost.
+// Restores the data that a crash would leave, and starts new workers with the clock further and further ahead, until
+// the job finishes or is clearly lost.
 
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import {
@@ -37,7 +38,10 @@ export interface Recovery extends Aftermath {
   waitedMs?: number;
   /** True if the job did not return during the full wait on the fast clock. */
   hasHadFullWait?: boolean;
-  /** True if the job did not return within the real wait, although the fast clock or its queue library suggests that it will. */
+  /**
+   * True if the job did not return within the real wait, although the fast clock or its queue library suggests that it
+   * will.
+   */
   isUnconfirmed?: boolean;
   /** True if the job stayed in Bull's queue, and no process ever checked that queue for stalled jobs. */
   lacksStalledCheck?: boolean;
@@ -54,7 +58,9 @@ export interface Recovery extends Aftermath {
 interface RecoveryOptions {
   /** A failed attempt, which this one confirms with more clock jumps and longer waits. */
   earlier?: Recovery | undefined;
-  /** An attempt in which a sweeper picked the job up on the fast clock. This one waits for that sweeper in real time. */
+  /**
+   * An attempt in which a sweeper picked the job up on the fast clock. This one waits for that sweeper in real time.
+   */
   fastAttempt?: Recovery;
   /** The step that removes the job from its queue, if it is known. */
   acknowledgement?: CrashState | undefined;
@@ -64,9 +70,15 @@ interface RecoveryOptions {
   onSuspectedLoss(): void;
 }
 
-/** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
+/**
+ * The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq
+ * does once in 1,000 commands.
+ */
 const MAX_FAST_WAITS = 5;
-/** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
+/**
+ * Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped
+ * the moment of redelivery.
+ */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 /** Clocks jump by whole seconds, so a dead worker's claim gets this much longer to expire. */
 const CLAIM_EXPIRY_MARGIN_MS = 1_000;
@@ -81,7 +93,10 @@ function findReturnMs(crash: Snapshot): number | undefined {
   return timesMs.length > 0 ? Math.ceil(Math.max(...timesMs)) + CLAIM_EXPIRY_MARGIN_MS : undefined;
 }
 
-/** Whether a timer in a running worker may have to take the job back. A further jump before that would return the job too late. */
+/**
+ * Whether a timer in a running worker may have to take the job back. A further jump before that would return the job
+ * too late.
+ */
 const awaitsTimer = (now: Snapshot): boolean =>
   listKnownJobs(now).some(({ state, markStalled }) => state === "running" && !markStalled);
 
@@ -92,7 +107,10 @@ export class CrashRecovery {
   private readonly recording: JobRecording;
   private readonly plan: AppPlan;
   private readonly fastClock: FastClock;
-  /** The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined until it has been measured. */
+  /**
+   * The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined
+   * until it has been measured.
+   */
   private sweeperMs: number | undefined;
   /** Whether any wait on the fast clock has brought a job back. Undefined before the first wait. */
   private hasSweeper: boolean | undefined;
@@ -243,7 +261,8 @@ export class CrashRecovery {
       if (!isDecided) await waitInRealTime();
     };
 
-    // Once its queue has ended an unfinished job, only a task of the program can repair it. The confirmation tries every jump for that.
+    // Once its queue has ended an unfinished job, only a task of the program can repair it. The confirmation tries
+    // every jump for that.
     const isGivenUp = (now: Snapshot) =>
       !earlier &&
       !wasComplete &&
@@ -295,8 +314,8 @@ export class CrashRecovery {
   }
 
   /**
-   * Whether the job was acknowledged, so that its queue cannot return it. A periodic task might still repair a half-done job, so this shortcut
-   * is only for a first attempt whose failure would be confirmed.
+   * Whether the job was acknowledged, so that its queue cannot return it. A periodic task might still repair a
+   * half-done job, so this shortcut is only for a first attempt whose failure would be confirmed.
    */
   private hasLeftQueue(state: CrashState, recovery: Recovery, options: RecoveryOptions): boolean {
     const { acknowledgement, earlier } = options;
@@ -311,7 +330,8 @@ export class CrashRecovery {
     const { snapshot } = state;
     const { recording } = this;
     const { recoverWithinMs } = this.plan;
-    // Without clock jumps, a stored job gets only the real wait, because a second restart could hide that running workers never take it.
+    // Without clock jumps, a stored job gets only the real wait, because a second restart could hide that running
+    // workers never take it.
     if (this.testbed.fixedClockReason)
       return this.isPending(state, { snapshots: [], writeKinds: [] }) ? [] : planRecovery([0], [], 0);
     if (listJobLocations(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
@@ -352,14 +372,20 @@ export class CrashRecovery {
     return Math.min(waitMs, MAX_REAL_WAIT_MS, sufficientMs) + this.job.jobMs;
   }
 
-  /** Estimates the workers' slowest timer from when they last sent a new type of command, so that later crash tests need not wait any longer for a redelivery. */
+  /**
+   * Estimates the workers' slowest timer from when they last sent a new type of command, so that later crash tests need
+   * not wait any longer for a redelivery.
+   */
   private noteSweeper(resolvedAfterMs: number): void {
     const { commands } = this.testbed.deployment.traffic.log;
     const firstSentMs = new Map(commands.toReversed().map(({ kind, atMs = 0 }) => [kind, atMs]));
     this.sweeperMs = Math.max(this.sweeperMs ?? 0, resolvedAfterMs, ...firstSentMs.values());
   }
 
-  /** Adds a new job, and returns true if no worker does it. A crash can block the queue, for example by leaving a lock without a TTL. */
+  /**
+   * Adds a new job, and returns true if no worker does it. A crash can block the queue, for example by leaving a lock
+   * without a TTL.
+   */
   private async blocksQueue(crash: Snapshot): Promise<boolean> {
     const { testbed, recording } = this;
     const before = await testbed.takeSnapshot();
@@ -378,7 +404,8 @@ export class CrashRecovery {
     const before = await testbed.takeSnapshot();
     await addJob(testbed.deployment, CRASH_IDS.probe);
     const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
-    // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at start-up.
+    // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at
+    // start-up.
     if (isDone((await runWorkers(this.job, { isDone })).snapshot)) return true;
     await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
     return isDone(

@@ -12,7 +12,10 @@ const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
 /** How long idle workers get to take a job that is ready. */
 export const DEQUEUE_TIMEOUT_MS = 15_000;
 
-/** A job that its queue shows as running may sleep longer than it did in the control runs, for example for a random time. */
+/**
+ * A job that its queue shows as running may sleep longer than it did in the control runs, for example for a random
+ * time.
+ */
 const RUNNING_JOB_IDLE_FACTOR = 3;
 
 /** How long a known queue's worker may take to poll for a waiting job. pg-boss and graphile-worker poll every 2 s. */
@@ -24,15 +27,26 @@ export interface TimedJob {
   recording: JobRecording;
   /** Workers that have been idle for this long have nothing left to do. */
   idleLimitMs: number;
-  /** The same while a known queue has no job that is running or waiting, so that neither the job's sleeps nor a slow start count. For other queues, it equals `idleLimitMs`. */
+  /**
+   * The same while a known queue has no job that is running or waiting, so that neither the job's sleeps nor a slow
+   * start count. For other queues, it equals `idleLimitMs`.
+   */
   restLimitMs: number;
   /** How long new workers take to start and to do a job that is ready. */
   jobMs: number;
-  /** True once the full waits have confirmed a loss. The run has then failed, so further situations get only the short waits. */
+  /**
+   * True once the full waits have confirmed a loss. The run has then failed, so further situations get only the short
+   * waits.
+   */
   hasConfirmedLoss?: boolean;
-  /** The most calls that the job has in flight together. Measured only if a crash repeats an earlier call than the last. */
+  /**
+   * The most calls that the job has in flight together. Measured only if a crash repeats an earlier call than the last.
+   */
   concurrentCalls?: number;
-  /** True once a worker that had done the job before has not passed a situation. Its memory may be why, so no further worker is reused. */
+  /**
+   * True once a worker that had done the job before has not passed a situation. Its memory may be why, so no further
+   * worker is reused.
+   */
   needsNewWorkers?: boolean;
 }
 
@@ -62,7 +76,10 @@ export async function runWorkers(
     if (hasWaitingJob(recording, now)) return job.idleLimitMs + POLL_ALLOWANCE_MS;
     return isStarting ? job.idleLimitMs : undefined;
   }
-  /** The first run has shown how long a completed job can still be busy. After a provider's fault that failed no attempt, it may retry on its own. */
+  /**
+   * The first run has shown how long a completed job can still be busy. After a provider's fault that failed no
+   * attempt, it may retry on its own.
+   */
   function findRestLimitMs(now: Snapshot): number {
     const isAsRecorded = isCompleted(recording, now) && (!testbed.onCall || hasFailedAttempt(recording, now));
     // A task that new workers run at their start could still act on the job's own data.
@@ -90,7 +107,8 @@ export async function runWorkers(
       ...listChangedData(before, snapshot).filter((place) => !isOfStalledCheck(place)),
       ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
     ];
-    // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
+    // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not
+    // progress.
     const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
     if (progress.length === 0) continue;
     if (wasResting) longestRestMs = Math.max(longestRestMs, idleMs);

@@ -1,4 +1,5 @@
-// Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
+// Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and
+// confirms the failures.
 
 import { HarnessError } from "../../core/errors.ts";
 import { type CrashStep, type CrashSteps, type ExtraCrashOutcome, isCrashFailure } from "../../results/app-schema.ts";
@@ -144,7 +145,10 @@ async function testSteps(
           changed.every((place) => library?.owns(place) && hasRole("noJobs", place)),
       );
 
-  /** Whether the job still waits as it was added. A known queue's worker may have taken a wake-up signal, which new workers do not need. */
+  /**
+   * Whether the job still waits as it was added. A known queue's worker may have taken a wake-up signal, which new
+   * workers do not need.
+   */
   const isUntouched = (state: CrashState) =>
     state === states[0] ||
     (usesKnownQueue(recording) &&
@@ -156,7 +160,8 @@ async function testSteps(
     const { command, statement, changed } = state;
     const position = `${activity} ${states.indexOf(state) + 1} of ${states.length}`;
     show(position);
-    // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
+    // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job
+    // has finished.
     const isKnownSafe =
       (isUntouched(state) || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;

@@ -1,4 +1,5 @@
-// Withholds a provider's reply until the worker gives up. The workers run on a fast clock, so that their timeouts cost little real time.
+// Withholds a provider's reply until the worker gives up. The workers run on a fast clock, so that their timeouts cost
+// little real time.
 
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import { filterPidsWithTcpSockets, hasOneTimerThread } from "../../core/supervisor/process-details.ts";
@@ -17,13 +18,22 @@ import type { Snapshot } from "./snapshot.ts";
 import { isSameRoute } from "./testbed.ts";
 import { PROVIDER } from "./timeline.ts";
 
-/** A call that still waits after this long has no timeout. pg-boss ends a job after 15 minutes, and some SDKs end a call after 10. */
+/**
+ * A call that still waits after this long has no timeout. pg-boss ends a job after 15 minutes, and some SDKs end a call
+ * after 10.
+ */
 export const MAX_SILENCE_MS = 960_000;
-/** The timeout of Node's fetch counts 5 minutes of ticks, which a busy machine delays. The wait therefore needs this much idle time too. */
+/**
+ * The timeout of Node's fetch counts 5 minutes of ticks, which a busy machine delays. The wait therefore needs this
+ * much idle time too.
+ */
 const MIN_IDLE_SILENCE_MS = 360_000;
 /** A short timeout can end a call before it reaches its stub. The job then gets a slower clock. */
 const SPEEDS = [FAST_CLOCK_SPEED, 20, 4];
-/** A failure is confirmed on a clock at which the worker's timeout takes this long, so that no other timeout fires by chance. */
+/**
+ * A failure is confirmed on a clock at which the worker's timeout takes this long, so that no other timeout fires by
+ * chance.
+ */
 const CONFIRMING_TIMEOUT_MS = 5_000;
 const POLL_INTERVAL_MS = 20;
 
@@ -101,7 +111,8 @@ async function withholdReply(prepared: PreparedJob, route: string, speed: number
     }
     const step = { after: route, changed: [], waitedMs: measureWaitMs() };
     if (processes.crashes.length > 0 && speed !== SPEEDS.at(-1)) return NOT_REACHED;
-    // A worker that has closed the connection cannot notice a late reply. For it, the reply is lost, which another row tests.
+    // A worker that has closed the connection cannot notice a late reply. For it, the reply is lost, which another row
+    // tests.
     if (!held.isOpen()) return { ...step, outcome: "safe" };
     if (!isEndless) {
       await runWorkers(job, { isDone: hasEnded, mustWait: (now) => isRetrying(now) });
@@ -122,7 +133,10 @@ async function withholdReply(prepared: PreparedJob, route: string, speed: number
 const readTimeline = ({ job }: PreparedJob, speed: number) =>
   toStory(job.testbed.timeline.read("worker-1").map((entry) => ({ ...entry, atMs: entry.atMs * speed })));
 
-/** Answers the attempt that the worker has abandoned. Only a repeat is judged, because the fast clock may cause any other harm. */
+/**
+ * Answers the attempt that the worker has abandoned. Only a repeat is judged, because the fast clock may cause any
+ * other harm.
+ */
 async function answerLate(prepared: PreparedJob, route: string, answer: () => void, speed: number): Promise<CrashStep> {
   const { job, judge } = prepared;
   const { testbed, recording } = job;

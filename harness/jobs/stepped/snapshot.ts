@@ -15,14 +15,20 @@ export interface Snapshot {
   journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
   /** The changed rows, and the values of the changed Redis keys in the same format. */
   tables: Tables;
-  /** All Redis keys and changed rows, serialized for comparison and indexed by a unique id. `place` is the name of the key or table. */
+  /**
+   * All Redis keys and changed rows, serialized for comparison and indexed by a unique id. `place` is the name of the
+   * key or table.
+   */
   items: ReadonlyMap<string, { place: string; content: string }>;
   effects: JobEffect[];
 }
 
 type KeysAndRows = Pick<Snapshot, "items">;
 
-/** Indexes keys and rows by a unique id. A TTL counts only as present or absent, so neither passing time nor a renewal is a change. */
+/**
+ * Indexes keys and rows by a unique id. A TTL counts only as present or absent, so neither passing time nor a renewal
+ * is a change.
+ */
 export function indexKeysAndRows(keys: KeyCopies, rows: readonly JournalRow[]): Snapshot["items"] {
   return new Map([
     ...[...keys].map(

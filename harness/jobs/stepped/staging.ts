@@ -1,4 +1,5 @@
-// Chooses the workers on which a situation is staged. Those that are already running save a start, which takes many programs seconds.
+// Chooses the workers on which a situation is staged. Those that are already running save a start, which takes many
+// programs seconds.
 import type { TimedJob } from "./run-workers.ts";
 
 /** One run of the job in a situation. */
@@ -9,7 +10,10 @@ export interface Staging {
 }
 
 interface StagingOptions<Outcome> {
-  /** Whether a reused worker's memory cannot have caused this outcome. A worker that remembers the job skips or changes an effect. */
+  /**
+   * Whether a reused worker's memory cannot have caused this outcome. A worker that remembers the job skips or changes
+   * an effect.
+   */
   isConclusive(outcome: Outcome): boolean;
   /** Whether the workers' commands are paused at first. */
   isPaused?: boolean;
@@ -17,7 +21,10 @@ interface StagingOptions<Outcome> {
   timeMs?: number;
 }
 
-/** Restores the waiting job, and stages a situation on the running workers. If that is inconclusive, it is staged again on new workers. */
+/**
+ * Restores the waiting job, and stages a situation on the running workers. If that is inconclusive, it is staged again
+ * on new workers.
+ */
 export async function stageOnWorkers<Outcome>(
   job: TimedJob,
   stage: (staging: Staging) => Promise<Outcome>,

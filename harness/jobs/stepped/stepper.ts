@@ -7,7 +7,10 @@ import type { ProxiedCommand } from "../../service/host/traffic.ts";
 import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
 import type { JobEffect } from "./snapshot.ts";
 
-/** How long a step waits for its reply. The wait is limited, because a statement may be blocked on a lock that only a later step releases. */
+/**
+ * How long a step waits for its reply. The wait is limited, because a statement may be blocked on a lock that only a
+ * later step releases.
+ */
 const REPLY_TIMEOUT_MS = 2_000;
 /** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
 const MAX_STDOUT_LAG_MS = 10;
@@ -30,8 +33,9 @@ export interface JobStep {
 }
 
 /**
- * Notes the job's side effects whenever a packet arrives, because a job may continue without the reply, as with Celery's early acknowledgement.
- * Returns a function that selects the next step: the oldest paused packets that no side effect separates.
+ * Notes the job's side effects whenever a packet arrives, because a job may continue without the reply, as with
+ * Celery's early acknowledgement. Returns a function that selects the next step: the oldest paused packets that no side
+ * effect separates.
  */
 export function watchArrivals({
   traffic: { gate },
@@ -68,13 +72,17 @@ export function watchArrivals({
   };
 }
 
-/** Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a kill cannot split it. */
+/**
+ * Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a
+ * kill cannot split it.
+ */
 export function createCommandStepper(deployment: Deployment): () => Promise<JobStep> {
   const { traffic, processes, effects, data } = deployment;
   const workers = processes.listWorkerNames("any");
   const listCommands = (from: number) =>
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
-  // Label the job's first step with the worker's blocking read, such as BLPOP. That read was logged before the job existed, and is not logged again when it is resent.
+  // Label the job's first step with the worker's blocking read, such as BLPOP. That read was logged before the job
+  // existed, and is not logged again when it is resent.
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING_REDIS_COMMAND.test(text))
     .slice(-1);
@@ -92,7 +100,8 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     const files = deployment.files.listWritten();
     traffic.gate.passUpTo(step.lastArrival);
     for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
-    // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending commands.
+    // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending
+    // commands.
     await data.redis.ping();
     const texts = [...blockingReads, ...listCommands(before.entries)];
     blockingReads = [];
@@ -130,7 +139,10 @@ export const listWriteKinds = (commands: readonly ProxiedCommand[]): string[] =>
   ...new Set(commands.filter(mayHaveWritten).map(({ kind }) => kind)),
 ];
 
-/** Lists the heartbeats and polls that share a step with one of the job's writes, so that the step is not named after them. */
+/**
+ * Lists the heartbeats and polls that share a step with one of the job's writes, so that the step is not named after
+ * them.
+ */
 export function listUnrelatedCommands(
   sent: readonly ProxiedCommand[],
   isBackgroundKind: (kind: string) => boolean,

@@ -8,7 +8,10 @@ import { hasOpenJob, usesKnownQueue } from "./job-state.ts";
 import { findDequeue, type JobRecording } from "./record.ts";
 import { isSameItem, listChangedData, type Snapshot } from "./snapshot.ts";
 
-/** Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only prolongs the wait. */
+/**
+ * Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only
+ * prolongs the wait.
+ */
 export function listJobLocations(recording: JobRecording, now: Snapshot): string[] {
   const { empty, finished, library, heartbeatPlaces } = recording;
   const isBookkeeping = (id: string, place: string) =>
@@ -24,8 +27,8 @@ export function listJobLocations(recording: JobRecording, now: Snapshot): string
 const listWords = (json: string): string[] => json.match(/[\p{L}\d]+/gu) ?? [];
 
 /**
- * Lists the keys and tables that evidently hold the unfinished job, for the report: its queue, and those with a value that the dequeue removed.
- * Heartbeats, locks and the producer's other data do not hold it.
+ * Lists the keys and tables that evidently hold the unfinished job, for the report: its queue, and those with a value
+ * that the dequeue removed. Heartbeats, locks and the producer's other data do not hold it.
  */
 export function listJobHolders(recording: JobRecording, now: Snapshot): string[] {
   const { empty, queued, finished } = recording;
@@ -46,7 +49,9 @@ export function listJobHolders(recording: JobRecording, now: Snapshot): string[]
   );
 }
 
-/** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */
+/**
+ * The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since.
+ */
 export function listCrashLeftovers(recording: JobRecording, crash: Snapshot, now: Snapshot): string[] {
   const { empty, finished, library, heartbeatPlaces } = recording;
   const left = [...crash.items].filter(
@@ -65,7 +70,10 @@ export const isHeldByRedeliveringLibrary = (recording: JobRecording, crash: Snap
     (place) => hasRole("deliversAgain", place) && !hasRole("noJobs", place),
   );
 
-/** Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's own, before any side effect. */
+/**
+ * Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's
+ * own, before any side effect.
+ */
 export function isLossCausedByQueueLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,
   index: number,
@@ -76,6 +84,9 @@ export function isLossCausedByQueueLibrary(
   return next.effectsBefore.length === 0 && next.changed.every(library.owns);
 }
 
-/** Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may then depend on when it returns. */
+/**
+ * Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may
+ * then depend on when it returns.
+ */
 export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
   listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));

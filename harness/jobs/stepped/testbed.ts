@@ -1,4 +1,5 @@
-// Saves and restores the service's Redis and PostgreSQL data, and restarts its workers with the fake clock at a chosen time.
+// Saves and restores the service's Redis and PostgreSQL data, and restarts its workers with the fake clock at a chosen
+// time.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
@@ -29,7 +30,10 @@ import type { JobSummary } from "./source/source.ts";
 import { JobTimeline, PROVIDER } from "./timeline.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
-/** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
+/**
+ * The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would
+ * never end.
+ */
 const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
 
 interface RestartOptions {
@@ -66,8 +70,8 @@ export class CrashTestbed {
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
   fixedClockReason: string | undefined;
   /**
-   * What the job did in its first run. Its effects are then its outside calls or, if it has none, its first write. Undefined if only the
-   * user's effect option shows its effects.
+   * What the job did in its first run. Its effects are then its outside calls or, if it has none, its first write.
+   * Undefined if only the user's effect option shows its effects.
    */
   readonly job: JobSummary | undefined;
   readonly timeline: JobTimeline;
@@ -234,7 +238,8 @@ export class CrashTestbed {
   async takeSnapshot(files = this.deployment.files.listWritten()): Promise<Snapshot> {
     const { data } = this.deployment;
     if (this.deployment.effects.maxKeywordsPerLine > this.usualKeywordsPerLine) throw new MixedOutputError();
-    // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
+    // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that
+    // preceded it.
     const effects = await this.listEffects();
     // A job that moves between the two reads would seem to be neither scheduled nor running.
     const { keys, values } = await readWithKeyCopies(data.redis, () => this.readKeyTables());
@@ -265,7 +270,10 @@ export class CrashTestbed {
     return tables;
   }
 
-  /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
+  /**
+   * Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are
+   * included.
+   */
   private async listEffects(): Promise<JobEffect[]> {
     const effects = this.effectQuery;
     if (!effects) return [...this.keptEffects, ...(await this.deployment.effects.list())];
@@ -291,7 +299,8 @@ export class CrashTestbed {
     this.isAtRest = false;
     const { processes, traffic, data, signal } = this.deployment;
     await processes.crashAll(async () => {
-      // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
+      // Wait until the killed workers' connections have closed, because a leftover blocking read could take the
+      // restored job.
       for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
         await sleep(5, undefined, { signal });
       traffic.gate.open();
@@ -346,7 +355,10 @@ export class CrashTestbed {
     this.keptFiles = Object.keys(tables).filter(isFileTable);
   }
 
-  /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */
+  /**
+   * Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is
+   * not idle time.
+   */
   createIdleMeter(): (sleepMs: number) => Promise<number> {
     const { processes, traffic, signal } = this.deployment;
     let polledMs = performance.now();

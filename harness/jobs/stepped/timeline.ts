@@ -1,4 +1,5 @@
-// Tells a job's own steps for a finding: its commands and outside calls with their source lines, without idle polls or a queue library's bookkeeping.
+// Tells a job's own steps for a finding: its commands and outside calls with their source lines, without idle polls or
+// a queue library's bookkeeping.
 
 import { findKeys, isScript, keyPattern } from "../../redis/commands.ts";
 import { isMailCall } from "../../results/app-schema.ts";
@@ -23,7 +24,10 @@ const maskReply = (reply = ""): string => reply.replace(/\S*…|(?=[\w:.-]*\d)[\
 
 export class JobTimeline {
   private readonly deployment: Deployment;
-  /** The source line of each kind of command that only one line of the recorded job sent. Later workers are killed before they could report theirs. */
+  /**
+   * The source line of each kind of command that only one line of the recorded job sent. Later workers are killed
+   * before they could report theirs.
+   */
   private readonly places = new Map<string, string | undefined>();
   /** The lists to which the job adds jobs that no worker of this run takes. */
   followUpQueues: readonly string[] = [];

@@ -1,4 +1,5 @@
-// Checks recovery after a fault: the program gets time to finish its backlog, and must then complete newly submitted jobs (a probe).
+// Checks recovery after a fault: the program gets time to finish its backlog, and must then complete newly submitted
+// jobs (a probe).
 
 import { keyPattern } from "../../redis/commands.ts";
 import { SWEEPER_WAIT_MS } from "../../service/clock-jumps.ts";
@@ -26,19 +27,28 @@ const HOUR_MS = 3_600_000;
 export interface RecoveryOptions {
   /** How long the first job took before the fault. */
   usualMs: number;
-  /** True if failures under this fault do not fail the run, so there is no need to wait long enough to tell a lost job from a late one. */
+  /**
+   * True if failures under this fault do not fail the run, so there is no need to wait long enough to tell a lost job
+   * from a late one.
+   */
   isTolerated?: boolean | undefined;
   /** Whether the fault interrupts a running job, which may then stay locked or claimed until a queue timeout. */
   interruptsJob?: boolean | undefined;
   /** Whether losing a job is acceptable under this fault, as with at-most-once delivery. */
   allowsLoss?: boolean | undefined;
-  /** Waits for delayed jobs once new jobs succeed again, before any worker is restarted. Only simulated runs can afford that wait. */
+  /**
+   * Waits for delayed jobs once new jobs succeed again, before any worker is restarted. Only simulated runs can afford
+   * that wait.
+   */
   awaitLateWork?: (() => Promise<void>) | undefined;
   /** Called after the first recovery check, while the original processes are still running. */
   afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
 }
 
-/** How long to wait without progress after a fault: `firstMs` until the first job finishes, and `laterMs` between later jobs. */
+/**
+ * How long to wait without progress after a fault: `firstMs` until the first job finishes, and `laterMs` between later
+ * jobs.
+ */
 interface ProgressTimeouts {
   firstMs: number;
   laterMs: number;
@@ -68,7 +78,8 @@ export async function testRecovery(testbed: TrialTestbed, options: RecoveryOptio
   const mayJobsWait = expected.locks === "none" || listStaleLocks(testbed, healedNs).length > 0;
   const bound = findRecoveryBound(testbed, mayJobsWait && !isTolerated);
   const mayHoldRow = options.interruptsJob === true && expected.claimsRows === true;
-  // Extend the deadline, because in an ordered queue, a row that a dead worker claimed blocks later jobs until it times out.
+  // Extend the deadline, because in an ordered queue, a row that a dead worker claimed blocks later jobs until it times
+  // out.
   if (mayHoldRow && plan.recoverWithinMs === undefined) bound.boundMs += SWEEPER_WAIT_MS;
   recorder.mark("healing", { healedNs, ...bound });
 
@@ -78,7 +89,8 @@ export async function testRecovery(testbed: TrialTestbed, options: RecoveryOptio
   await options.afterFirstAttempt?.(healedNs, first.isHealthy);
 
   let last = first;
-  // Do not restart the workers just because an old job is still queued. Unless the user set a deadline (`--recover-within`), it may be waiting for a long timeout.
+  // Do not restart the workers just because an old job is still queued. Unless the user set a deadline
+  // (`--recover-within`), it may be waiting for a long timeout.
   const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.areWorkersAlive && !isTolerated;
   if (!first.isHealthy && !mayOnlyBeLate) {
     testbed.show("stuck: trying new workers");
@@ -123,7 +135,10 @@ function newWorkerTimeouts({ expected, clock }: TrialTestbed, waitsForTimeouts: 
   return { firstMs: limitMs, laterMs: limitMs };
 }
 
-/** Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with false if no job is waiting for a timeout. */
+/**
+ * Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with
+ * false if no job is waiting for a timeout.
+ */
 async function ageRedisDataByOneHour(testbed: TrialTestbed, left: readonly string[]): Promise<boolean> {
   const { expected, recorder, activity, stored } = testbed;
   if (expected.queue === "hidden") return false;
@@ -139,7 +154,9 @@ async function ageRedisDataByOneHour(testbed: TrialTestbed, left: readonly strin
   return true;
 }
 
-/** Checks once whether the program works after a fault: waits for its backlog, submits new jobs, and waits for those. */
+/**
+ * Checks once whether the program works after a fault: waits for its backlog, submits new jobs, and waits for those.
+ */
 async function checkRecovery(
   testbed: TrialTestbed,
   after: RecoveryCheck["after"],
@@ -150,7 +167,8 @@ async function checkRecovery(
   const sinceNs = recorder.now();
   // Note whether HTTP requests are still pending. If so, the time until they are answered counts as recovery time.
   const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
-  // If the clocks can be advanced later, do not wait now for jobs that are held by a queue timeout. That wait would inflate the measured recovery time.
+  // If the clocks can be advanced later, do not wait now for jobs that are held by a queue timeout. That wait would
+  // inflate the measured recovery time.
   const defersLateJobs =
     testbed.timeControl !== undefined &&
     !options.isTolerated &&
@@ -159,7 +177,8 @@ async function checkRecovery(
     !expected.reusesNames &&
     canGetNewJobs(testbed);
   const shortMs = missingJobWaitMs(testbed) + expected.startupMs;
-  // Wait for the backlog. Jobs from before this check are awaited only the first time, and not again after a worker restart.
+  // Wait for the backlog. Jobs from before this check are awaited only the first time, and not again after a worker
+  // restart.
   const older = await waitForBacklog(
     testbed,
     after === "healing" ? 0 : sinceNs,
@@ -189,7 +208,8 @@ async function checkRecovery(
   }
   let works = !probe || probePassed(probe, testbed.ledger());
 
-  // If the user has a `--check` command, wait in real time instead of advancing the clocks early, because a clock jump expires keys that the check may read.
+  // If the user has a `--check` command, wait in real time instead of advancing the clocks early, because a clock jump
+  // expires keys that the check may read.
   const lastWaitMs = defersLateJobs && testbed.plan.check === undefined ? shortMs : limits.laterMs;
   const left = await waitForRemainingJobs(
     testbed,
@@ -217,11 +237,17 @@ async function checkRecovery(
   };
 }
 
-/** Returns the extra time to wait for a redelivery timeout that Holdfast cannot observe. Returns 0 if the user set `--recover-within`. */
+/**
+ * Returns the extra time to wait for a redelivery timeout that Holdfast cannot observe. Returns 0 if the user set
+ * `--recover-within`.
+ */
 const assumedRedeliveryTimeoutMs = ({ plan, expected }: TrialTestbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
-/** How long to wait for an unfinished job that has vanished from Redis. With at-most-once delivery, losing it is allowed, so long redelivery timeouts are not awaited. */
+/**
+ * How long to wait for an unfinished job that has vanished from Redis. With at-most-once delivery, losing it is
+ * allowed, so long redelivery timeouts are not awaited.
+ */
 function missingJobTimeoutMs(testbed: TrialTestbed, knownMs: number): number {
   const { plan, expected } = testbed;
   if (testbed.timeControl && plan.guarantee !== "at-most-once")
@@ -246,7 +272,8 @@ async function waitForBacklog(
     goneMs: missingJobTimeoutMs(testbed, missingJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
-  // Let the jobs that were already running during the fault finish first, because only a job that starts afterwards proves recovery.
+  // Let the jobs that were already running during the fault finish first, because only a job that starts afterwards
+  // proves recovery.
   if (createsOwnJobs(testbed)) await clock.sleep((2 * expected.paceMs + LAST_OUTPUT_WAIT_MS) * clock.slowdown());
   return end;
 }
@@ -281,7 +308,10 @@ async function waitForRemainingJobs(
   const { expected, recorder } = testbed;
   const seesQueue = expected.queue === "polled" && !createsOwnJobs(testbed);
   const endNs = probeNs + msToNs(maxWaitMs);
-  /** Whether a dead worker's lock expires soon, after which its job may be redelivered. This matters only if Holdfast cannot see the job in the queue. */
+  /**
+   * Whether a dead worker's lock expires soon, after which its job may be redelivered. This matters only if Holdfast
+   * cannot see the job in the queue.
+   */
   function mayJobReturn(): boolean {
     const leaseEndsNs = listStaleLocks(testbed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));
@@ -298,7 +328,10 @@ async function waitForRemainingJobs(
   return (await waitForJobs(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
 }
 
-/** Whether every job has produced its side effect. If so, unacknowledged entries that remain in the queue are not reported as stuck jobs. */
+/**
+ * Whether every job has produced its side effect. If so, unacknowledged entries that remain in the queue are not
+ * reported as stuck jobs.
+ */
 function isAllDone({ ledger, load }: TrialTestbed): boolean {
   const units = ledger();
   return units.some(({ owesEffect }) => owesEffect) && !units.some(lacksEffect) && load.pending() === 0;

@@ -1,4 +1,5 @@
-// Distinguishes late jobs from lost ones. Before a job is reported as lost, the workers are restarted with their clocks further and further ahead.
+// Distinguishes late jobs from lost ones. Before a job is reported as lost, the workers are restarted with their clocks
+// further and further ahead.
 
 import { waitUntil } from "../../service/clock.ts";
 import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../service/clock-jumps.ts";
@@ -8,9 +9,15 @@ import { msToNs, nsToMs, type TimeControl, type TrialTestbed } from "./testbed.t
 
 interface LateJobOptions {
   healedNs: number;
-  /** Whether a finished job may still be redelivered, because Holdfast cannot see whether the queue got its acknowledgement. */
+  /**
+   * Whether a finished job may still be redelivered, because Holdfast cannot see whether the queue got its
+   * acknowledgement.
+   */
   mayRepeat?: boolean;
-  /** Whether new jobs are blocked too, for example by a dead worker's lock. The clocks are then advanced even if no older job is missing. */
+  /**
+   * Whether new jobs are blocked too, for example by a dead worker's lock. The clocks are then advanced even if no
+   * older job is missing.
+   */
   isBlocked?: boolean;
   /** Ages the TTLs and delayed jobs in Redis. It is the fallback if the clocks cannot be advanced. */
   ageRedisData?(): Promise<unknown>;
@@ -46,7 +53,8 @@ export async function waitForLateJobs(
     });
     const startNs = recorder.now();
     const isIdle = () => recorder.now() - Math.max(startNs, activity.workedNs()) > msToNs(periodMs);
-    // Give the restarted workers time to boot. Until then, they cannot run jobs, and have no SIGTERM handler for the next restart.
+    // Give the restarted workers time to boot. Until then, they cannot run jobs, and have no SIGTERM handler for the
+    // next restart.
     await clock.sleep(expected.startupMs);
     await waitUntil(clock, async () => isIdle() || (await isSettled()), periodMs + SWEEPER_WAIT_MS);
   }

@@ -64,7 +64,10 @@ async function waitForNextCronRun(testbed: TrialTestbed, ticker: Ticker): Promis
   return { tick, lastNs };
 }
 
-/** Checks that a cron job recovers from a fault. It may miss scheduled runs until the recovery deadline, but must run after that. */
+/**
+ * Checks that a cron job recovers from a fault. It may miss scheduled runs until the recovery deadline, but must run
+ * after that.
+ */
 async function checkCronRecovery(
   testbed: TrialTestbed,
   ticker: Ticker,
@@ -72,14 +75,19 @@ async function checkCronRecovery(
 ): Promise<Probe> {
   const { recorder, activity } = testbed;
   const skippedBeforeMs = ticker.skippedMs;
-  /** The time that the fake clock skipped up to the last missed cron run. It counts as recovery time, because the program saw it pass. */
+  /**
+   * The time that the fake clock skipped up to the last missed cron run. It counts as recovery time, because the
+   * program saw it pass.
+   */
   let skippedMs = 0;
-  // Allow two scheduled runs after the deadline, because a single missed run does not prove that the processes are stuck.
+  // Allow two scheduled runs after the deadline, because a single missed run does not prove that the processes are
+  // stuck.
   for (let ticksAfterBound = 0; ;) {
     const { tick, lastNs } = await waitForNextCronRun(testbed, ticker);
     const { opensNs: offeredNs, dueNs } = tick;
     const resumedNs = activity.firstWorkNs(offeredNs);
-    // Count recovery time only up to the last missed cron run. After that, the program was merely waiting for its next scheduled time.
+    // Count recovery time only up to the last missed cron run. After that, the program was merely waiting for its next
+    // scheduled time.
     const missed = testbed.ledger().findLast((unit) => lacksEffect(unit) && unit.offeredNs < offeredNs);
     const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0)) - skippedMs;
     const endNs = Math.min(recorder.now(), lastNs);
@@ -93,7 +101,8 @@ async function checkCronRecovery(
 /**
  * Submits probes until one succeeds or the deadline passes, and resolves with the last.
  * 1. Small probes measure when work resumes. They repeat until every normally active worker has taken part.
- * 2. A larger probe confirms it, because a worker may do one job and never ask again, or a pool may have a dead connection.
+ * 2. A larger probe confirms it, because a worker may do one job and never ask again, or a pool may have a dead
+ *    connection.
  */
 export async function submitJobsUntilRecovered(testbed: TrialTestbed, time: RecoveryDeadline): Promise<Probe> {
   if (testbed.ticker) return await checkCronRecovery(testbed, testbed.ticker, time);
@@ -112,7 +121,8 @@ export async function submitJobsUntilRecovered(testbed: TrialTestbed, time: Reco
     const probe = { ...offered, excusedMs: excusedMs() };
     const isGood = probePassed(probe, testbed.ledger());
     firstServed = isGood ? (firstServed ?? probe) : undefined;
-    // Recovery time ends at the first batch of new jobs that succeeded, so exclude the time spent on later, confirming batches.
+    // Recovery time ends at the first batch of new jobs that succeeded, so exclude the time spent on later, confirming
+    // batches.
     if (firstServed) probe.excusedMs = firstServed.excusedMs + nsToMs(probe.resumedNs! - firstServed.resumedNs!);
     const reachesAll = isGood && probe.silentWorkers.length === 0;
     const isOver = reachesAll ? isConfirming || confirming === 0 : leftMs() <= 0;
@@ -120,7 +130,8 @@ export async function submitJobsUntilRecovered(testbed: TrialTestbed, time: Reco
     if (reachesAll) {
       isConfirming = true;
       activeSinceNs = recorder.now();
-      // Extend the deadline for the confirming check, because it can take several batches of jobs to reach every worker again.
+      // Extend the deadline for the confirming check, because it can take several batches of jobs to reach every worker
+      // again.
       boundMs += Math.max(0, 2 * missingJobWaitMs(testbed) - leftMs());
     }
     const pauseMs = Math.max(3 * clock.pollAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
@@ -129,8 +140,8 @@ export async function submitJobsUntilRecovered(testbed: TrialTestbed, time: Reco
 }
 
 /**
- * Stops the active workers, and probes those that have been inactive since the faults healed, because healthy workers can hide a stuck one.
- * Resolves with undefined if that check is not needed.
+ * Stops the active workers, and probes those that have been inactive since the faults healed, because healthy workers
+ * can hide a stuck one. Resolves with undefined if that check is not needed.
  */
 export async function probeInactiveWorkers(
   testbed: TrialTestbed,
@@ -138,7 +149,8 @@ export async function probeInactiveWorkers(
   boundMs: number,
 ): Promise<Probe | undefined> {
   const { plan, activity, recorder } = testbed;
-  // HTTP services need no separate check of inactive workers, because the load balancer already sends requests to each one.
+  // HTTP services need no separate check of inactive workers, because the load balancer already sends requests to each
+  // one.
   if (!testbed.retireWorkers || servesHttp(plan)) return undefined;
   const isActive = (worker: number) => activity.workedNs(worker) > healedNs;
   const isSilent = (worker: number) => activity.workedNs(worker) > 0 && !isActive(worker);

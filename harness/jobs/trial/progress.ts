@@ -4,16 +4,24 @@ import { waitUntil } from "../../service/clock.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
-/** How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts. */
+/**
+ * How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts.
+ */
 export const MISSING_JOB_WAIT_MS = 5_000;
 /** How long to wait for trailing side effects, such as delayed log lines, after the queue is empty. */
 export const LAST_OUTPUT_WAIT_MS = 500;
-/** Worker activity that does not reduce the number of unfinished jobs, such as endless retries, extends a wait by at most this long. */
+/**
+ * Worker activity that does not reduce the number of unfinished jobs, such as endless retries, extends a wait by at
+ * most this long.
+ */
 const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-/** How long to wait for an unfinished job that is no longer in Redis, since a worker may still be running it. Longer for slow jobs and on a busy machine. */
+/**
+ * How long to wait for an unfinished job that is no longer in Redis, since a worker may still be running it. Longer for
+ * slow jobs and on a busy machine.
+ */
 export const missingJobWaitMs = ({ expected, clock }: TrialTestbed): number =>
   (MISSING_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
@@ -24,14 +32,20 @@ export function readQueueSizes(testbed: TrialTestbed, areJobsMissing: boolean): 
   return testbed.stored.open({ areJobsMissing: areJobsMissing || awaitsRepeat }).catch(() => new Map());
 }
 
-/** Whether a running worker holds a per-job lock. A leader-election lock does not count, because it is held even without a job. */
+/**
+ * Whether a running worker holds a per-job lock. A leader-election lock does not count, because it is held even without
+ * a job.
+ */
 export function holdsJobLock(testbed: TrialTestbed): boolean {
   if (testbed.expected.locks === "leader") return false;
   const nowNs = testbed.recorder.now();
   return testbed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && testbed.isRunning(lock));
 }
 
-/** Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer wait, because their running jobs are invisible. */
+/**
+ * Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer
+ * wait, because their running jobs are invisible.
+ */
 export function areWorkersIdle(testbed: TrialTestbed, sinceNs: number, paceMs: number): boolean {
   const settleMs = LAST_OUTPUT_WAIT_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
@@ -45,7 +59,10 @@ interface JobWaitOptions {
   stuckMs(): number;
   /** How long to wait without progress for unfinished jobs that are no longer in Redis, before they count as lost. */
   goneMs: number;
-  /** An extra condition for ending the wait, besides all jobs being done. If it is given, the Redis queue must be empty too. */
+  /**
+   * An extra condition for ending the wait, besides all jobs being done. If it is given, the Redis queue must be empty
+   * too.
+   */
   isOver?(): boolean;
 }
 
@@ -71,11 +88,15 @@ export async function waitForJobs(testbed: TrialTestbed, wait: JobWaitOptions): 
     idleMs = ms;
   }
 
-  /** The time since the last progress. The number of unfinished jobs must reach a new low, so that endlessly requeueing a job does not count. */
+  /**
+   * The time since the last progress. The number of unfinished jobs must reach a new low, so that endlessly requeueing
+   * a job does not count.
+   */
   function measureIdleMs(open: number): number {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
-    // Count any job's side effect as progress, except for cron jobs, where a later run does not make up for a missed one.
+    // Count any job's side effect as progress, except for cron jobs, where a later run does not make up for a missed
+    // one.
     const workedNs = (plan.effects && !testbed.ticker) || load.isClient() ? activity.workedNs() : 0;
     const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(MAX_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);

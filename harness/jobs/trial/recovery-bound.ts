@@ -3,10 +3,16 @@ import type { Allowance } from "../../service/record/events.ts";
 import { extraTimeForCpuLoad, extraTimeForQueueTimeout } from "../infer/timeouts.ts";
 import type { ExpectedBehavior, TrialTestbed } from "./testbed.ts";
 
-/** The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database clients. */
+/**
+ * The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database
+ * clients.
+ */
 export const RECONNECT_MS = 30_000;
 
-/** How long work may take to resume after a fault heals: `--recover-within`, or else the reconnect time plus the program's timeouts and two jobs. */
+/**
+ * How long work may take to resume after a fault heals: `--recover-within`, or else the reconnect time plus the
+ * program's timeouts and two jobs.
+ */
 export const recoveryBoundMs = (
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
   { timeoutsMs, paceMs }: Pick<ExpectedBehavior, "timeoutsMs" | "paceMs">,
@@ -23,7 +29,8 @@ export interface RecoveryTimeLimit {
 }
 
 /**
- * Computes a trial's recovery deadline. `--recover-within` is used exactly; the default adds time for worker start-up and machine load.
+ * Computes a trial's recovery deadline. `--recover-within` is used exactly; the default adds time for worker start-up
+ * and machine load.
  * @param waitsForTimeouts whether a job may be waiting for one of the program's timeouts
  */
 export function findRecoveryBound(

@@ -13,7 +13,10 @@ export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
   usualMs?: number | undefined;
 }
 
-/** Tests one fault: runs warm-up jobs, injects the fault, and checks that old and new jobs finish. Real and simulated runs differ only in the injection. */
+/**
+ * Tests one fault: runs warm-up jobs, injects the fault, and checks that old and new jobs finish. Real and simulated
+ * runs differ only in the injection.
+ */
 export async function playTrial(
   testbed: TrialTestbed,
   options: TrialOptions,

@@ -1,4 +1,5 @@
-// Detects a `--due` that does not match the program's real cron schedule, so that the mismatch is not reported as a bug.
+// Detects a `--due` that does not match the program's real cron schedule, so that the mismatch is not reported as a
+// bug.
 import { UsageError } from "../../core/errors.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { type AppEvent, listEffects } from "../../service/record/events.ts";
@@ -8,7 +9,10 @@ import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
 import { msToNs } from "./testbed.ts";
 
-/** The longest plausible cron job. A side effect half an hour after the scheduled time more likely means a different time zone. */
+/**
+ * The longest plausible cron job. A side effect half an hour after the scheduled time more likely means a different
+ * time zone.
+ */
 const MAX_JOB_DURATION_MS = 29 * 60_000;
 /** Side effects from several workers within this time are attributed to the same scheduled cron run. */
 const SAME_CRON_RUN_WINDOW_MS = 900;
@@ -20,7 +24,8 @@ export const maxJobDurationMs = ({ recoverWithinMs = 0 }: AppPlan): number =>
 
 /**
  * Verifies from fault-free `events` that the program runs at the times in `--due`.
- * @param wasTried whether the program woke up at a due time, in which case a missed run is a bug and not a wrong `--due`
+ * @param wasTried whether the program woke up at a due time, in which case a missed run is a bug and not a wrong
+ * `--due`
  * @throws UsageError if the effects do not follow `--due`
  */
 export function verifyCronSchedule(
@@ -37,7 +42,8 @@ export function verifyCronSchedule(
     if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
     const gapNs = (units[index + 1]?.tick ?? ticker.next).dueNs - dueNs;
     const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_CRON_RUN_WINDOW_MS));
-    // Extra executions may be duplicates, or mean that the job runs more often than `--due` says. Duplicates are at most one per worker, and close to the due time.
+    // Extra executions may be duplicates, or mean that the job runs more often than `--due` says. Duplicates are at
+    // most one per worker, and close to the due time.
     const runsMoreOften =
       moments.length > plan.workers || moments.at(-1)! - times[0]! > Math.min(longestNs, 0.4 * gapNs);
     return !runsMoreOften && ("periodMs" in ticker.timetable || times[0]! - dueNs <= longestNs);

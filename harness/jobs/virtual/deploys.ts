@@ -1,4 +1,5 @@
-// Detects jobs that SIGTERM interrupted, whether it was an injected fault or a restart that Holdfast needed for another check.
+// Detects jobs that SIGTERM interrupted, whether it was an injected fault or a restart that Holdfast needed for another
+// check.
 
 import { Activity, type HeldLock } from "../../service/record/activity.ts";
 import { processOf } from "../../service/record/events.ts";
@@ -10,11 +11,15 @@ import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { describeAbortedJob, SLOW_SHUTDOWN_WARNING } from "../result/deploys.ts";
 
-/** Tracks job locks, and returns a function that warns of jobs interrupted by SIGTERM. Runs with other faults are skipped, as those leave locks behind too. */
+/**
+ * Tracks job locks, and returns a function that warns of jobs interrupted by SIGTERM. Runs with other faults are
+ * skipped, as those leave locks behind too.
+ */
 export function trackJobsInterruptedByShutdown({ recorder, nameWorker, workers, place }: Service): () => void {
   const { traffic, order, remarks } = place.scene;
   if (order.schedule.faults.some(({ name }) => name !== "worker-terminate")) return () => {};
-  // Track locks separately here. Feeding the main tracker would change how long recovery is awaited, which must not depend on the injected fault.
+  // Track locks separately here. Feeding the main tracker would change how long recovery is awaited, which must not
+  // depend on the injected fault.
   const locks = new Activity(recorder.now);
   const takenOver: HeldLock[] = [];
   const readLocks = createLockOperationDetector();
@@ -41,7 +46,10 @@ export function trackJobsInterruptedByShutdown({ recorder, nameWorker, workers, 
   };
 }
 
-/** For a job that ran twice, finds a shutdown of the first worker before the second execution, which probably caused the duplicate. */
+/**
+ * For a job that ran twice, finds a shutdown of the first worker before the second execution, which probably caused the
+ * duplicate.
+ */
 export function findShutdownBeforeDuplicate({ recorder }: Service, unit: JobRecord): Stop | undefined {
   const [first, second] = appliedEffects(unit);
   if (!first || !second) return undefined;

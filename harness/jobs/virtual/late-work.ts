@@ -1,4 +1,5 @@
-// Keeps the simulation running before a job is reported as lost, because some queues redeliver a dead worker's job only after hours.
+// Keeps the simulation running before a job is reported as lost, because some queues redeliver a dead worker's job only
+// after hours.
 
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { listMarks } from "../../service/record/events.ts";
@@ -10,13 +11,19 @@ import { fastForwardUntil, fastForwardUntilJobsDone } from "./pass-time.ts";
 
 /** The longest wait for a late job. pg-boss redelivers a job after 15 minutes, and graphile-worker after 4 hours. */
 const LATE_JOB_TIMEOUT_MS = 24 * 3_600_000;
-/** The maximum number of cron runs to simulate while waiting for a late one, since none can be skipped. That is five hours at one run a minute. */
+/**
+ * The maximum number of cron runs to simulate while waiting for a late one, since none can be skipped. That is five
+ * hours at one run a minute.
+ */
 const MAX_SIMULATED_CRON_RUNS = 300;
-/** While Holdfast waits for a late job, workers are simulated normally for this many events or ms (enough for pg-boss's timeout). Then they are paused, to skip time cheaply. */
+/**
+ * While Holdfast waits for a late job, workers are simulated normally for this many events or ms (enough for pg-boss's
+ * timeout). Then they are paused, to skip time cheaply.
+ */
 const LIMITS_BEFORE_FAST_FORWARD = { events: 4_000, ms: 15 * 60_000 };
 /**
- * Pausing workers to skip time expires their locks, which can free a job that would stay stuck in production. So if a job finishes after a
- * shorter wait than this, the test is repeated without pauses.
+ * Pausing workers to skip time expires their locks, which can free a job that would stay stuck in production. So if a
+ * job finishes after a shorter wait than this, the test is repeated without pauses.
  */
 const RERUN_THRESHOLD_MS = 3_600_000;
 
@@ -27,7 +34,8 @@ const rerunWaitMsBySchedule = new WeakMap<FaultSchedule, number>();
 export async function waitForLateJobs(service: Service, isDone: () => boolean): Promise<void> {
   const { recorder, ticker, clock } = service;
   const { scene } = service.place;
-  // Do not wait for late jobs when this simulation drives real processes (`replay --real`), because that would take hours.
+  // Do not wait for late jobs when this simulation drives real processes (`replay --real`), because that would take
+  // hours.
   const countEvents = scene.stage.countEvents?.bind(scene.stage);
   if (!countEvents) return;
   recorder.mark("runs-on", {});
@@ -43,8 +51,8 @@ export async function waitForLateJobs(service: Service, isDone: () => boolean): 
 }
 
 /**
- * Waits for late jobs, pausing the workers to save time. A pause expires leases, which may free a job that would otherwise be stuck forever,
- * so if one returns soon, the schedule is rerun without pauses.
+ * Waits for late jobs, pausing the workers to save time. A pause expires leases, which may free a job that would
+ * otherwise be stuck forever, so if one returns soon, the schedule is rerun without pauses.
  */
 async function awaitJobs(service: Service, isDone: () => boolean, countEvents: () => number): Promise<void> {
   const { clock } = service;
@@ -65,7 +73,10 @@ async function awaitJobs(service: Service, isDone: () => boolean, countEvents: (
   stage.beginAgain?.();
 }
 
-/** Lists the jobs that finished only during the extended wait for lost jobs, and the cron runs that happened after the recovery deadline. */
+/**
+ * Lists the jobs that finished only during the extended wait for lost jobs, and the cron runs that happened after the
+ * recovery deadline.
+ */
 export function listLateJobs(
   { recorder, paceMs }: Service,
   units: readonly JobRecord[],

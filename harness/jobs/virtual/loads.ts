@@ -1,4 +1,5 @@
-// The job submission patterns under which simulated faults are injected: the default one, a cold start and a burst. Replay files name any but the default.
+// The job submission patterns under which simulated faults are injected: the default one, a cold start and a burst.
+// Replay files name any but the default.
 
 import type { AlternativeWorkload } from "../../search/observed.ts";
 import { waitUntil } from "../../service/clock.ts";
@@ -12,13 +13,21 @@ import { createsOwnJobs, type TrialTestbed } from "../trial/testbed.ts";
 export const FAULT_WINDOW_MS = 60_000;
 /** The interval between job submissions while a fault is active. */
 const SUBMIT_INTERVAL_MS = 10_000;
-/** A burst has this many jobs per worker, to exceed the default pool size of 10 in pg, postgres.js, Knex and TypeORM. */
+/**
+ * A burst has this many jobs per worker, to exceed the default pool size of 10 in pg, postgres.js, Knex and TypeORM.
+ */
 const BURST_JOBS_PER_WORKER = 12;
-/** Jobs are submitted to keep triggering a repeating fault. That stops after this many batches in which the targeted command was not sent. */
+/**
+ * Jobs are submitted to keep triggering a repeating fault. That stops after this many batches in which the targeted
+ * command was not sent.
+ */
 const MAX_TRIES_TO_RETRIGGER_FAULT = 4;
 
 const COLD_START_WORKLOAD_NAME = "quiet hour";
-/** The cold-start workload in replay files from earlier releases. Keep its grace period, because those files identify commands by their position. */
+/**
+ * The cold-start workload in replay files from earlier releases. Keep its grace period, because those files identify
+ * commands by their position.
+ */
 export const LEGACY_COLD_START = { name: "cold", graceMs: 2_000 };
 
 export const isColdStart = ({ loadName }: Service): boolean =>
@@ -28,7 +37,8 @@ export const isColdStart = ({ loadName }: Service): boolean =>
 export function listWorkloads(service: Service): AlternativeWorkload[] {
   const { plan, place } = service;
   const loads: AlternativeWorkload[] = [];
-  // Skip the cold-start workload for a program that is never idle, because restarting its workers would interrupt a job.
+  // Skip the cold-start workload for a program that is never idle, because restarting its workers would interrupt a
+  // job.
   if (!createsOwnJobs(service)) loads.push({ name: COLD_START_WORKLOAD_NAME, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
@@ -48,11 +58,15 @@ export async function runWorkload(service: Service, testbed: TrialTestbed, store
   await clock.sleep(createsOwnJobs(service) ? 2 * service.paceMs + 1_000 : 100);
   await retriggerFault(service, leftMs);
   await submitJobsDuringFaults(service, testbed, leftMs());
-  // If the fault has not been injected yet, keep waiting, because it may target a command that the program sends only on a timer.
+  // If the fault has not been injected yet, keep waiting, because it may target a command that the program sends only
+  // on a timer.
   if (isColdStart(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
-/** Restarts the workers after a simulated idle hour. Some commands are sent only at start-up, at the first request, or after a key has expired. */
+/**
+ * Restarts the workers after a simulated idle hour. Some commands are sent only at start-up, at the first request, or
+ * after a key has expired.
+ */
 async function coldRestart(service: Service, testbed: TrialTestbed, stored: QueueInspector): Promise<void> {
   const { workers, place } = service;
   await testbed.restartWorkers(async () => {

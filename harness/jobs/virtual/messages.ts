@@ -1,4 +1,5 @@
-// Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the evidence.
+// Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the
+// evidence.
 
 import { ORDINARY_EVENTS } from "../../contracts/command-fault.ts";
 import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
@@ -98,7 +99,10 @@ function describeLateness({ units }: Failure): string {
     : `A job was late, but not lost: it had its effect ${formatNanoseconds(lateNs)} after it was accepted.`;
 }
 
-/** Describes a tolerated failure for the report's "Not guaranteed" list. Returns undefined for failures that are not listed there. */
+/**
+ * Describes a tolerated failure for the report's "Not guaranteed" list. Returns undefined for failures that are not
+ * listed there.
+ */
 export function describeToleratedFailure(
   { recorder, ticker, place }: Service,
   { guarantee }: AppRecord,
@@ -171,8 +175,8 @@ export function describeInconclusiveBaseline(
 }
 
 /**
- * Finds the name of the first failed job. If effects are only counted, a gap in their numbers (`mail-3`, `mail-5`) identifies it. A missing
- * last number does not, because the program may number its effects itself.
+ * Finds the name of the first failed job. If effects are only counted, a gap in their numbers (`mail-3`, `mail-5`)
+ * identifies it. A missing last number does not, because the program may number its effects itself.
  */
 function findJobName({ recorder }: Service, { units: [unit] }: Failure): string | undefined {
   if (unit?.name !== undefined) return unit.name;

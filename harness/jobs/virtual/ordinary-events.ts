@@ -1,7 +1,7 @@
-// The workload for races that need no fault. A single worker starts, does two jobs and then idles, so that neither a second worker nor
-// a later job can cover up its mistake. A schedule holds one step of the worker or of the `--start` command, and meanwhile adds a job,
-// starts the other workers, or both. The same workload without a held step is the control run, from whose commands `search/held-steps.ts` chooses
-// the steps.
+// The workload for races that need no fault. A single worker starts, does two jobs and then idles, so that neither a
+// second worker nor a later job can cover up its mistake. A schedule holds one step of the worker or of the `--start`
+// command, and meanwhile adds a job, starts the other workers, or both. The same workload without a held step is the
+// control run, from whose commands `search/held-steps.ts` chooses the steps.
 
 import type { OrdinaryEvent } from "../../contracts/command-fault.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -23,8 +23,8 @@ const JOBS = 2;
 /** How long the worker idles after its jobs, so that a background loop that runs once a minute is seen. */
 const IDLE_MS = 65_000;
 /**
- * The longest that a held step waits for its event. A longer hold could expire a lease, and would then be a fault. Only a replay on real
- * processes needs seconds, to start a process.
+ * The longest that a held step waits for its event. A longer hold could expire a lease, and would then be a fault. Only
+ * a replay on real processes needs seconds, to start a process.
  */
 const EVENT_TIMEOUT_MS = { virtual: 200, real: 5_000 };
 const EVENT_POLL_MS = 2;
@@ -43,7 +43,10 @@ export function listSingleWorkerWorkload(service: Service): AlternativeWorkload[
 const listSpareWorkers = ({ plan, workers }: Service): Actor[] =>
   listRoles(plan).flatMap((role) => role.workers.slice(1).map((worker) => workers[worker - 1]!));
 
-/** Runs the workload. Resolves with true if a step was held, so that there is something to judge. All workers are then running again. */
+/**
+ * Runs the workload. Resolves with true if a step was held, so that there is something to judge. All workers are then
+ * running again.
+ */
 export async function runSingleWorker(service: Service, testbed: TrialTestbed): Promise<boolean> {
   const { sim, plan, clock, load, workers } = service;
   const { faults, traffic } = service.place.scene;
@@ -58,7 +61,8 @@ export async function runSingleWorker(service: Service, testbed: TrialTestbed): 
   await sim.run(async () => {
     service.startedMs = clock.nowMs();
     await startAndAwait(service, active);
-    // Queues often derive keys from the time. An added job collides with the first one only if both arrive within the same second.
+    // Queues often derive keys from the time. An added job collides with the first one only if both arrive within the
+    // same second.
     await clock.sleep(1_000 - (Date.now() % 1_000));
     for (let job = 0; job < JOBS && !service.hasHadFaults && isIdle(); job++) {
       await load.add(1);
@@ -105,14 +109,15 @@ async function causeEvent(service: Service, event: OrdinaryEvent, spares: readon
 }
 
 /**
- * Reports a job that waited beside an idle worker until the next job arrived. The usual recovery check would not notice, because its
- * own jobs wake the worker.
+ * Reports a job that waited beside an idle worker until the next job arrived. The usual recovery check would not
+ * notice, because its own jobs wake the worker.
  */
 async function checkForMissedWakeUp(service: Service, { ledger }: TrialTestbed, waitedMs: number): Promise<void> {
   const { clock, load, paceMs } = service;
   const { scene } = service.place;
   const before = ledger();
-  // Identify a job by its position in the ledger. It may have no name, and it takes the name of its effect once it has run.
+  // Identify a job by its position in the ledger. It may have no name, and it takes the name of its effect once it has
+  // run.
   function findWoken(): JobRecord | undefined {
     const now = ledger();
     return before.find((job, index) => lacksEffect(job) && !lacksEffect(now[index]!));

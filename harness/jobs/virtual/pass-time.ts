@@ -1,17 +1,27 @@
-// Skips hours of virtual time. Simulating a day of polling takes a minute, so programs that poll are paused during long waits.
+// Skips hours of virtual time. Simulating a day of polling takes a minute, so programs that poll are paused during long
+// waits.
 import { formatNanoseconds } from "../../core/words.ts";
 import { waitUntil } from "../../service/clock.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 
-/** Workers are paused to skip idle time, but run for this long before and after each cron run. That outlasts the usual lock TTLs and retries. */
+/**
+ * Workers are paused to skip idle time, but run for this long before and after each cron run. That outlasts the usual
+ * lock TTLs and retries.
+ */
 const NO_PAUSE_AROUND_CRON_RUN_MS = 65_000;
-/** When workers are paused to skip idle time, they run for at least this long between two pauses, plus the duration of their jobs. */
+/**
+ * When workers are paused to skip idle time, they run for at least this long between two pauses, plus the duration of
+ * their jobs.
+ */
 const MIN_RUN_TIME_BETWEEN_PAUSES_MS = 5_000;
 /** If simulating a wait would take more events than this, the workers are paused for it instead. */
 const MAX_SIMULATED_EVENTS_PER_WAIT = { betweenTicks: 4_000, betweenPolls: 200 };
-/** The number of simulated events needed before estimating from their rate whether a long wait is too expensive to simulate. */
+/**
+ * The number of simulated events needed before estimating from their rate whether a long wait is too expensive to
+ * simulate.
+ */
 const MIN_SAMPLE_SIZE = 20;
 /** The longest time that a replay on real processes waits for a cron job to become due. */
 const MAX_REAL_WAIT_MS = 600_000;
@@ -23,7 +33,10 @@ const PAUSES_ARE_HARMLESS_ASSUMPTION = {
   override: "--assume no-idle-waits",
 };
 
-/** Skips virtual time until a late job finishes. Each skip is at most a quarter of the time waited so far, so the job's reported delay is off by at most 25%. */
+/**
+ * Skips virtual time until a late job finishes. Each skip is at most a quarter of the time waited so far, so the job's
+ * reported delay is off by at most 25%.
+ */
 export async function fastForwardUntilJobsDone(
   service: Service,
   isDone: () => boolean,

@@ -1,4 +1,5 @@
-// Finds leaked keys, connections, transactions and locks, by comparing the servers' state after a fault with their state after the fault-free run.
+// Finds leaked keys, connections, transactions and locks, by comparing the servers' state after a fault with their
+// state after the fault-free run.
 
 import { maxBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
@@ -10,7 +11,10 @@ import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 export interface Leak {
   /** A key that groups the same kind of leak across test runs and processes, so that it is reported once. */
   subject: string;
-  /** Identifies the leaked resource and its last use. If this value is unchanged after a wait, the resource is really abandoned. */
+  /**
+   * Identifies the leaked resource and its last use. If this value is unchanged after a wait, the resource is really
+   * abandoned.
+   */
   identity: string;
   text: string;
 }
@@ -39,7 +43,10 @@ function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
     }));
 }
 
-/** Finds leaked connections. A pool reuses idle connections, so one that stays idle after a fault while a newer one is opened has leaked. */
+/**
+ * Finds leaked connections. A pool reuses idle connections, so one that stays idle after a fault while a newer one is
+ * opened has leaked.
+ */
 function findAbandonedConnections({ connections, opened }: Inventory): Leak[] {
   const replaces = (next: Connection, old: Connection) =>
     next.process === old.process &&
@@ -83,7 +90,10 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leak[] {
 export const describeLeaks = (leftovers: readonly Leak[]): Record<string, string> =>
   Object.fromEntries(leftovers.toReversed().map(({ subject, text }) => [subject, text]));
 
-/** Describes processes that have sent a server nothing since `sinceMs`. They have either given up on it, or are waiting forever. */
+/**
+ * Describes processes that have sent a server nothing since `sinceMs`. They have either given up on it, or are waiting
+ * forever.
+ */
 export function describeInactivity(
   { opened, connections }: Inventory,
   sinceMs: number,

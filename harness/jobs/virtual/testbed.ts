@@ -14,13 +14,19 @@ import { readJobs } from "../record/ledger.ts";
 import type { ExpectedBehavior, TrialTestbed } from "../trial/testbed.ts";
 import { LEGACY_COLD_START } from "./loads.ts";
 
-/** The default deadline for a job in a simulation. Waiting costs little in virtual time, so this is longer than the usual queue timeouts. */
+/**
+ * The default deadline for a job in a simulation. Waiting costs little in virtual time, so this is longer than the
+ * usual queue timeouts.
+ */
 export const NO_PROGRESS_TIMEOUT_MS = 300_000;
 /** The host name for Holdfast's own Redis commands, which keeps them out of the timeline. */
 const ADMIN_HOST = "holdfast-admin";
 
 export interface Baseline {
-  /** The number of events recorded in the fault-free phase, which is the index at which the events of the fault phase start. */
+  /**
+   * The number of events recorded in the fault-free phase, which is the index at which the events of the fault phase
+   * start.
+   */
   events: number;
   units: readonly JobRecord[];
   names: JobIdFormat;
@@ -81,9 +87,11 @@ export function makeTestbed(
 
   return {
     plan,
-    // The expected timing is a getter, because it depends on the program's TTLs, and more of those become known as the simulation runs.
+    // The expected timing is a getter, because it depends on the program's TTLs, and more of those become known as the
+    // simulation runs.
     get expected(): ExpectedBehavior {
-      // A dead worker's lock blocks all cron runs until it expires, so cron jobs are allowed longer lock TTLs than other programs.
+      // A dead worker's lock blocks all cron runs until it expires, so cron jobs are allowed longer lock TTLs than
+      // other programs.
       const lease = extraTimeForLockExpiry(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
       const leaseMs = lease?.ms ?? 0;
       return {

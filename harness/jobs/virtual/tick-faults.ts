@@ -1,4 +1,5 @@
-// The simulated faults that are injected at fixed times around a cron job's scheduled run (tick), in addition to those at its database commands.
+// The simulated faults that are injected at fixed times around a cron job's scheduled run (tick), in addition to those
+// at its database commands.
 import type { CommandFault, FaultVariant, Moment } from "../../contracts/command-fault.ts";
 import { DOWN_MS, SEARCH_FAULTS } from "../../contracts/search-faults.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
@@ -13,29 +14,43 @@ import { msToNs } from "../trial/testbed.ts";
 type UnseededSchedule = Omit<FaultSchedule, "seed">;
 
 const HOUR_MS = 3_600_000;
-/** Faults are injected this long before a cron job is due, so that a killed process restarts just after the due time. */
+/**
+ * Faults are injected this long before a cron job is due, so that a killed process restarts just after the due time.
+ */
 export const INJECT_BEFORE_CRON_DUE_MS = 200;
 /** The duration of an outage that spans a cron job's due time. It outlasts a one-minute lock and a client's retries. */
 const LONG_FAULT_MS = 75_000;
-/** The time from start-up until the cron job is first due. The value is not round, so that the program's polls do not coincide with the due time. */
+/**
+ * The time from start-up until the cron job is first due. The value is not round, so that the program's polls do not
+ * coincide with the due time.
+ */
 const FIRST_CRON_RUN_DELAY_MS = 17_300;
 /** The maximum number of cron runs to simulate on each side of a daylight saving change. */
 const MAX_CRON_RUNS_AROUND_DST = 61;
 /** A cron job is assumed to send its first database commands within this time after it is due. */
 const CRON_START_TOLERANCE_MS = 100;
-/** A kill is tested at this many commands before a cron job's side effect. The command that claims the run is assumed to be among them. */
+/**
+ * A kill is tested at this many commands before a cron job's side effect. The command that claims the run is assumed to
+ * be among them.
+ */
 const MAX_KILL_POINTS = 4;
 
 export const chooseLongFaultMs = (gapMs: number): number => Math.round(Math.min(LONG_FAULT_MS, 0.7 * gapMs));
 
-/** Chooses the simulation's start time. A job with a fixed period starts on a multiple of it, so that `setInterval` and cron schedules line up. */
+/**
+ * Chooses the simulation's start time. A job with a fixed period starts on a multiple of it, so that `setInterval` and
+ * cron schedules line up.
+ */
 export function chooseStartMs(plan: AppPlan, timetable: Timetable, tickMs = findNextTick(timetable, EPOCH_MS)): number {
   return "periodMs" in timetable
     ? tickMs + 1
     : tickMs - (plan.startWithinMs ?? START_WITHIN_MS) - FIRST_CRON_RUN_DELAY_MS;
 }
 
-/** Lists the faults to inject around the time when a cron job is due. Every worker gets every fault, because any of them may be the leader. */
+/**
+ * Lists the faults to inject around the time when a cron job is due. Every worker gets every fault, because any of them
+ * may be the leader.
+ */
 export function listCronFaults({ workers }: Service, gapMs: number): UnseededSchedule[] {
   const [longMs, skewMs] = [chooseLongFaultMs(gapMs), chooseSkewMs(gapMs)];
   const atEach = (command: Moment, variant: FaultVariant): CommandFault[] =>
@@ -56,7 +71,10 @@ export function listCronFaults({ workers }: Service, gapMs: number): UnseededSch
   return [...singles.map((fault) => ({ faults: [fault] })), { faults: deploy }];
 }
 
-/** Lists test cases that kill a worker between claiming a cron run and executing it. The general search skips these points, as a claim looks like an idle poll. */
+/**
+ * Lists test cases that kill a worker between claiming a cron run and executing it. The general search skips these
+ * points, as a claim looks like an idle poll.
+ */
 export function listKillsAfterCronClaim({ recorder, nameWorker, place }: Service, opensNs: number): UnseededSchedule[] {
   const effect = listEffects(recorder.events).find(({ atNs }) => atNs >= opensNs);
   if (!effect) return [];
@@ -72,10 +90,14 @@ export function listKillsAfterCronClaim({ recorder, nameWorker, place }: Service
 
 const dstScheduleCache = new Map<string, UnseededSchedule[]>();
 
-/** Lists one test case for each daylight saving change in the cron job's time zone. Its `trial` field holds the direction and the number of runs. */
+/**
+ * Lists one test case for each daylight saving change in the cron job's time zone. Its `trial` field holds the
+ * direction and the number of runs.
+ */
 export function listDstSchedules(plan: AppPlan, timetable: Timetable): UnseededSchedule[] {
   function offer({ atMs, isForward }: { atMs: number; isForward: boolean }): UnseededSchedule {
-    // Cover an hour on each side of the change. When local time repeats, a key named after it may still exist from the first pass.
+    // Cover an hour on each side of the change. When local time repeats, a key named after it may still exist from the
+    // first pass.
     const ticks = [findPreviousTick(timetable, atMs)];
     while (ticks[0]! >= atMs - HOUR_MS && ticks.length < MAX_CRON_RUNS_AROUND_DST)
       ticks.unshift(findPreviousTick(timetable, ticks[0]!));

@@ -1,4 +1,5 @@
-// Tests a cron job in virtual time over three scheduled runs (ticks): one without faults, one with faults, and one that checks recovery.
+// Tests a cron job in virtual time over three scheduled runs (ticks): one without faults, one with faults, and one that
+// checks recovery.
 
 import { MISSED_TICKS } from "../../contracts/app-scenario.ts";
 import { assumeHarmless, isDeclared } from "../../service/assumptions.ts";
@@ -26,11 +27,19 @@ import {
   listKillsAfterCronClaim,
 } from "./tick-faults.ts";
 
-/** A scheduler is assumed to have woken up for a cron run if it sends a command within this time after the run is due. */
+/**
+ * A scheduler is assumed to have woken up for a cron run if it sends a command within this time after the run is due.
+ */
 const SCHEDULER_WAKE_UP_WINDOW_MS = 200;
-/** Fault injection stays enabled for this long after the job's side effect, so that it can hit commands such as a lock release. */
+/**
+ * Fault injection stays enabled for this long after the job's side effect, so that it can hit commands such as a lock
+ * release.
+ */
 const WAIT_AFTER_EFFECT_MS = 500;
-/** The month-long cron test stops after this many executions. It checks under 500 runs, so more means that the program catches up on all skipped ones. */
+/**
+ * The month-long cron test stops after this many executions. It checks under 500 runs, so more means that the program
+ * catches up on all skipped ones.
+ */
 const MAX_CRON_EXECUTIONS = 2_000;
 
 /** The trials that test an outage of all schedulers: its control run, and the outage itself. */
@@ -47,7 +56,10 @@ export class CronWorkload {
   private readonly ticker: Ticker;
   /** The due times at which the idle program sent a command, which shows that it tried to run the cron job. */
   private readonly triedNs = new Set<number>();
-  /** True in the very first simulated run, where a missed cron run may mean that the user's `--due` is wrong instead of a bug. */
+  /**
+   * True in the very first simulated run, where a missed cron run may mean that the user's `--due` is wrong instead of
+   * a bug.
+   */
   private readonly isFirst: boolean;
   private readonly firstMs: number;
 
@@ -134,7 +146,10 @@ export class CronWorkload {
     requireOwedEffects(service, owed, missed.length);
   }
 
-  /** Whether simulating a whole month would cover more cron runs than an ordinary test does. For a monthly job it would not. */
+  /**
+   * Whether simulating a whole month would cover more cron runs than an ordinary test does. For a monthly job it would
+   * not.
+   */
   private isCalendarLonger(): boolean {
     return listCronRunsAtSameClockTime(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
   }
@@ -162,7 +177,10 @@ export class CronWorkload {
     }
   }
 
-  /** Skips ahead to a later cron run, since a month can have millions. The workers are stopped meanwhile, as paused ones might replay every missed run. */
+  /**
+   * Skips ahead to a later cron run, since a month can have millions. The workers are stopped meanwhile, as paused ones
+   * might replay every missed run.
+   */
   private async skipTo(tickMs: number, why = "so that ticks can be skipped"): Promise<void> {
     const { service, ticker } = this;
     const { plan, recorder } = service;
@@ -175,7 +193,8 @@ export class CronWorkload {
     const { dueNs } = ticker.next;
     const passUntilWall = (wallMs: number) => this.passUntil(dueNs - msToNs(tickMs - wallMs));
     await stopWorkers(service, listWorkers(plan), why);
-    // Start the workers exactly at a due time, so that a `setInterval` in the program lines up with the expected schedule.
+    // Start the workers exactly at a due time, so that a `setInterval` in the program lines up with the expected
+    // schedule.
     await passUntilWall(startMs! + 1);
     startWorkers(service);
     for (const wallMs of warmUp) await passUntilWall(wallMs);
@@ -201,7 +220,10 @@ export class CronWorkload {
     scene.schedules?.push(...listKillsAfterCronClaim(service, opensNs));
   }
 
-  /** Throws a UsageError if the program does not run at the times that the user gave in `--due`. @throws UsageError if the program's cron schedule differs from `--due` */
+  /**
+   * Throws a UsageError if the program does not run at the times that the user gave in `--due`. @throws UsageError if
+   * the program's cron schedule differs from `--due`
+   */
   checkTimetable(): void {
     const { plan, recorder } = this.service;
     if (this.isFirst) verifyCronSchedule(plan, this.ticker, recorder.events, (dueNs) => this.triedNs.has(dueNs));
@@ -217,7 +239,8 @@ export class CronWorkload {
 
   private detectWakeUp(dueNs: number): void {
     const { stage, traffic } = this.service.place.scene;
-    // Sample a hash of the traffic twice before the due time and once after it. If only the last sample differs, the program woke up for the cron run.
+    // Sample a hash of the traffic twice before the due time and once after it. If only the last sample differs, the
+    // program woke up for the cron run.
     const shapes: number[] = [];
     for (const offsetMs of [-SCHEDULER_WAKE_UP_WINDOW_MS, -1, SCHEDULER_WAKE_UP_WINDOW_MS])
       stage.after(nsToMs(dueNs) + offsetMs - stage.nowMs(), () => {

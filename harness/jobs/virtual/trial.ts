@@ -1,4 +1,5 @@
-// Runs one simulated test case of `harness app --virtual`: jobs without faults first, then the injected faults and a recovery check.
+// Runs one simulated test case of `harness app --virtual`: jobs without faults first, then the injected faults and a
+// recovery check.
 
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -32,10 +33,16 @@ import { CronWorkload } from "./tick-load.ts";
 import { createUnconsumedQueueCheck } from "./untaken-jobs.ts";
 import { dropInapplicableChecks, hasUnreportedJobLoss, judgeBaseline, judgeTrial } from "./verdict.ts";
 
-/** A connection or lock counts as leaked if it is still unused after this delay. The delay exceeds the 10 s after which pg's pool closes idle connections. */
+/**
+ * A connection or lock counts as leaked if it is still unused after this delay. The delay exceeds the 10 s after which
+ * pg's pool closes idle connections.
+ */
 const LEAK_RECHECK_DELAY_MS = 15_000;
 
-/** Runs one simulated test case. Replay files identify commands by position, so changing the workload or timing before the faults end can break them. */
+/**
+ * Runs one simulated test case. Replay files identify commands by position, so changing the workload or timing before
+ * the faults end can break them.
+ */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
   const stored = openQueueInspector(service);
@@ -58,7 +65,8 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   service.ticker = timetable && new Ticker(timetable, service.recorder);
   const ticks = service.ticker && new CronWorkload(service, service.ticker);
   const baseline = await (ticks ? runCronBaseline(service, ticks) : runBaseline(service, stored, findUntaken));
-  // Check the fault-free phase, unless a cron job already had a fault during its first run, as with clock skew from start-up.
+  // Check the fault-free phase, unless a cron job already had a fault during its first run, as with clock skew from
+  // start-up.
   if (!(ticks && service.hasHadFaults) && judgeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
@@ -103,7 +111,10 @@ async function confirmLeaks(service: Service, baseline: Baseline, left: readonly
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }
 
-/** Runs a cron job once, to measure it before faults are injected. The result lists no events or jobs, because all cron runs are checked together later. */
+/**
+ * Runs a cron job once, to measure it before faults are injected. The result lists no events or jobs, because all cron
+ * runs are checked together later.
+ */
 async function runCronBaseline(service: Service, ticks: CronWorkload): Promise<Baseline> {
   await ticks.playBaseline();
   if (service.activity.workedNs() === 0 && !service.hasHadFaults) {

@@ -5,7 +5,10 @@ import { needsQueueMismatchCheck, QueueMismatchDetector } from "../infer/shared-
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { NO_PROGRESS_TIMEOUT_MS } from "./testbed.ts";
 
-/** Returns a function that waits for a worker to access the producer's queue, and resolves with an error message if none does. Call this before the workers start. */
+/**
+ * Returns a function that waits for a worker to access the producer's queue, and resolves with an error message if none
+ * does. Call this before the workers start.
+ */
 export function createUnconsumedQueueCheck(
   { plan, place, clock }: Service,
   stored: QueueInspector,

@@ -1,4 +1,5 @@
-// Computes the verdict of a simulated run with the same rules as for real processes, and reports it to the fault search.
+// Computes the verdict of a simulated run with the same rules as for real processes, and reports it to the fault
+// search.
 
 import { checkNameOfViolationKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
@@ -36,7 +37,10 @@ type VirtualRecord = RecordWithAssumptions<ViolationReport>;
 
 const BASELINE: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
-/** The order in which findings are listed, most severe first. A crash or failed check (`incident`) ranks above a duplicate. */
+/**
+ * The order in which findings are listed, most severe first. A crash or failed check (`incident`) ranks above a
+ * duplicate.
+ */
 const SEVERITY_RANK: Record<Failure["kind"], number> = {
   "stuck process": 0,
   "stuck data": 0,
@@ -48,7 +52,9 @@ const SEVERITY_RANK: Record<Failure["kind"], number> = {
   slow: 5,
 };
 
-/** Checks the jobs that ran before any fault was injected. Returns "over" if they already failed, so that the test ends. */
+/**
+ * Checks the jobs that ran before any fault was injected. Returns "over" if they already failed, so that the test ends.
+ */
 export function judgeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
   // Check the fault-free phase without the user's `--check` command, which runs only at the end of the test.
   const readRecord = (plan: AppPlan) => makeRecord(service, { ...plan, check: undefined }, baseline, undefined);
@@ -64,7 +70,10 @@ export function judgeTrial(service: Service, baseline: Baseline): void {
   reportVerdict(service, (plan) => makeRecord(service, dropInapplicableChecks(service, plan), baseline, trial));
 }
 
-/** Whether this run would report a new lost-job bug if it ended now. A bug that was already reported is not worth simulating hours of waiting. */
+/**
+ * Whether this run would report a new lost-job bug if it ended now. A bug that was already reported is not worth
+ * simulating hours of waiting.
+ */
 export function hasUnreportedJobLoss(service: Service, baseline: Baseline): boolean {
   const { passesOver = [] } = service.place.scene.order.schedule;
   const { harms } = computeVerdict(
@@ -85,7 +94,8 @@ function readTrial(service: Service): Trial {
   const { exits, traffic } = service.place.scene;
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
-  // Find out whether a worker had to be killed after SIGTERM, which makes its shutdown ungraceful. Ignore Holdfast's own restarts after the recovery check.
+  // Find out whether a worker had to be killed after SIGTERM, which makes its shutdown ungraceful. Ignore Holdfast's
+  // own restarts after the recovery check.
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
@@ -102,7 +112,9 @@ function readTrial(service: Service): Trial {
   };
 }
 
-/** If the first job was logged only after its acknowledgement, counts the jobs that were acknowledged and never logged. */
+/**
+ * If the first job was logged only after its acknowledgement, counts the jobs that were acknowledged and never logged.
+ */
 function countUnloggedJobs({ plan, executed, recorder }: Service): number {
   const lines = listEffects(recorder.events);
   if (plan.effects?.in !== "output" || !lines[0]) return 0;
@@ -112,7 +124,10 @@ function countUnloggedJobs({ plan, executed, recorder }: Service): number {
   return isLoggedLate ? acknowledgements.count() - new Set(lines.map(({ job }) => job)).size : 0;
 }
 
-/** Disables user checks that the test itself would break: `--check` after time was skipped, and `--answer-within` during a deliberate burst of requests. */
+/**
+ * Disables user checks that the test itself would break: `--check` after time was skipped, and `--answer-within` during
+ * a deliberate burst of requests.
+ */
 export function dropInapplicableChecks(service: Service, plan: AppPlan): AppPlan {
   const { loadName, recorder } = service;
   if (isColdStart(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
@@ -123,14 +138,16 @@ export function dropInapplicableChecks(service: Service, plan: AppPlan): AppPlan
 function shouldReport(service: Service, { kind, property }: Failure): boolean {
   // A crash is acceptable if a fault hit the process during start-up.
   if (service.wasStartStruck && property === "no crash") return false;
-  // If the same fault was injected many times in a row, report only stuck workers. Jobs may rightly run out of retries, and circuit breakers may stay open.
+  // If the same fault was injected many times in a row, report only stuck workers. Jobs may rightly run out of retries,
+  // and circuit breakers may stay open.
   const isRepeated = service.place.scene.traffic.struck.some(({ times }) => times);
   return !isRepeated || SEVERITY_RANK[kind] === 0;
 }
 
 function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: Trial | undefined): VirtualRecord {
   const { events } = service.recorder;
-  // Holdfast may have stopped the active workers to test the inactive ones alone. Ignore the events from then on, unless that test failed.
+  // Holdfast may have stopped the active workers to test the inactive ones alone. Ignore the events from then on,
+  // unless that test failed.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
   const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
   const before = readJobs(plan, events.slice(0, baseline.events));
@@ -156,7 +173,10 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   };
 }
 
-/** If a job ran twice because Holdfast restarted its worker, reports the duplicate under the graceful shutdown fault (`worker-terminate`). */
+/**
+ * If a job ran twice because Holdfast restarted its worker, reports the duplicate under the graceful shutdown fault
+ * (`worker-terminate`).
+ */
 function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readonly JobRecord[]): Trial[] {
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
@@ -248,7 +268,8 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
       });
     else reason ??= "Even without a fault, new jobs were rejected or not done.";
   }
-  // Do not report an inconclusive result for a run with a known failure, a burst or a cold start, because other runs cover the same checks.
+  // Do not report an inconclusive result for a run with a known failure, a burst or a cold start, because other runs
+  // cover the same checks.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
   if (reason && !isTestedElsewhere)
     scene.giveUp(wasStruck ? reason : describeInconclusiveBaseline(service, reason, refusals));

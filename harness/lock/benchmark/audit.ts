@@ -1,5 +1,6 @@
-// Checks that a lock really locked during a benchmark. A command trace would distort the timings, so the audit uses Redis's
-// counters: under load, each grant must cause as many writes as a single call does, and must leave no more keys behind.
+// Checks that a lock really locked during a benchmark. A command trace would distort the timings, so the audit uses
+// Redis's counters: under load, each grant must cause as many writes as a single call does, and must leave no more keys
+// behind.
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { BenchmarkAudit } from "../../results/lock-schema.ts";
@@ -20,24 +21,27 @@ interface AuditedSystem {
 }
 
 /**
- * Checks after a benchmark that the lock really wrote and deleted its keys. Resolves with the mismatch, or with undefined if Redis's
- * counters match the lock's calls.
+ * Checks after a benchmark that the lock really wrote and deleted its keys. Resolves with the mismatch, or with
+ * undefined if Redis's counters match the lock's calls.
  */
 export type FinishKeyspaceAudit = () => Promise<BenchmarkAudit | undefined>;
 
 /**
- * How many times to measure the Redis writes of an isolated lock call. Once is not enough, because the first calls may include
- * setup.
+ * How many times to measure the Redis writes of an isolated lock call. Once is not enough, because the first calls may
+ * include setup.
  */
 const CONTROL_RUNS = 3;
 /**
- * How many unchanged readings of Redis's counters confirm a mismatch with the lock's calls. The last releases may still be in
- * flight.
+ * How many unchanged readings of Redis's counters confirm a mismatch with the lock's calls. The last releases may still
+ * be in flight.
  */
 const UNCHANGED_READINGS = 20;
 const READ_EVERY_MS = 100;
 
-/** Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with that baseline. */
+/**
+ * Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with
+ * that baseline.
+ */
 export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishKeyspaceAudit> {
   const read = async (): Promise<LockCallCounts & KeyspaceCounts> => ({
     ...(await system.countCalls()),
@@ -59,7 +63,8 @@ export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishK
   async function compare(): Promise<BenchmarkAudit> {
     const { releases, writes, keys } = await read();
     const grants = releases - start.releases;
-    // Count the acquires without a release. Failed or in-flight calls may still have keys in Redis, which must not count as leaked.
+    // Count the acquires without a release. Failed or in-flight calls may still have keys in Redis, which must not
+    // count as leaked.
     const unreleased = (await system.countCalls()).acquires - releases;
     const explainedKeys = start.keys + grants * keysPerGrant + unreleased * writesPerGrant;
     return {
@@ -87,9 +92,9 @@ const isMismatch = ({ missingWrites, leftoverKeys }: BenchmarkAudit): boolean =>
 const COUNT_KEYS = 'redis.call("SELECT", ARGV[1]) return #redis.call("KEYS", ARGV[2])';
 
 /**
- * Reads the servers' total writes, and counts the keys that are named after a lock. Other keys, such as a counter for each second, block
- * nobody. A lock that hashes its names and skips a release still lacks that write. Snapshots are off, so `rdb_changes_since_last_save`
- * is never reset. Expirations do not count as writes.
+ * Reads the servers' total writes, and counts the keys that are named after a lock. Other keys, such as a counter for
+ * each second, block nobody. A lock that hashes its names and skips a release still lacks that write. Snapshots are
+ * off, so `rdb_changes_since_last_save` is never reset. Expirations do not count as writes.
  */
 export async function readKeyspace(nodes: readonly RedisNodeHandle[]): Promise<KeyspaceCounts> {
   const counts: KeyspaceCounts = { writes: 0, keys: 0 };

@@ -1,7 +1,8 @@
 // Measures a lock's best-case cost, which a busy machine barely changes.
 //
-// One worker repeats the same sequence of acquires and releases in several passes, and keeps each call's best time. Noise only adds
-// time, and hits different calls in each pass. A lock's own slow calls recur at the same position, so they remain.
+// One worker repeats the same sequence of acquires and releases in several passes, and keeps each call's best time.
+// Noise only adds time, and hits different calls in each pass. A lock's own slow calls recur at the same position, so
+// they remain.
 
 import { Random } from "../../core/random-stream.ts";
 import { isStillNoisy } from "../../results/best-case-noise.ts";
@@ -16,14 +17,20 @@ const MIN_PASSES = 4;
 const MAX_PASSES = 20;
 /** After this time, a pass starts only to reach `MIN_PASSES`, or to remove noise. */
 const BUDGET_MS = 6_000;
-/** The longer budget while noise remains. A very busy machine needs about ten passes, and each takes over a second there. */
+/**
+ * The longer budget while noise remains. A very busy machine needs about ten passes, and each takes over a second
+ * there.
+ */
 const NOISY_BUDGET_MS = 20_000;
 /** After this time, even an unfinished pass is abandoned. */
 export const BEST_CASE_LIMIT_MS = 30_000;
 /** The number of untimed calls in which a new lock connects and loads its scripts. */
 const WARM_UP_CALLS = 3;
 
-/** The duration of each acquire and release in a pass, and of the two PINGs after it. A failed call takes infinitely long. */
+/**
+ * The duration of each acquire and release in a pass, and of the two PINGs after it. A failed call takes infinitely
+ * long.
+ */
 export interface TimedPass {
   lockMs: number[];
   referenceMs: number[];
@@ -31,7 +38,8 @@ export interface TimedPass {
 
 /**
  * Runs the passes. It replaces `Math.random` and leaves each pass's lock open, so the process must not be reused.
- * @param createFreshLock resolves with undefined if the lock cannot be created again. The pass then uses the worker's own lock
+ * @param createFreshLock resolves with undefined if the lock cannot be created again. The pass then uses the worker's
+ * own lock
  */
 export async function measureBestCase(
   worker: BenchmarkCaller,

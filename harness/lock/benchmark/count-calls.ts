@@ -2,8 +2,8 @@
 import type { Lock } from "../../contracts/lock-adapter.ts";
 
 /**
- * How often a benchmark called the lock. Only an acquired lock is released, so `releases` also counts the successful acquires whose
- * jobs have ended.
+ * How often a benchmark called the lock. Only an acquired lock is released, so `releases` also counts the successful
+ * acquires whose jobs have ended.
  */
 export interface LockCallCounts {
   acquires: number;

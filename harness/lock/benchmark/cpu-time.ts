@@ -5,13 +5,16 @@ import { confidenceIntervalOfRatio, type EstimateWithInterval } from "../../stat
 import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
 import type { TimedLockCycle } from "./time-calls.ts";
 
-/** Each CPU time sample spans this many acquire-release cycles, so that it includes the lock's background work between them. */
+/**
+ * Each CPU time sample spans this many acquire-release cycles, so that it includes the lock's background work between
+ * them.
+ */
 const CYCLES_PER_SAMPLE = 10;
 const MIN_SAMPLES = 10;
 
 /**
- * Compares the CPU time of an acquire and release with that of two PINGs. Uses medians, because V8 compiles in bursts. Undefined if
- * either has too few samples.
+ * Compares the CPU time of an acquire and release with that of two PINGs. Uses medians, because V8 compiles in bursts.
+ * Undefined if either has too few samples.
  */
 export function summariseCpu(
   cycles: readonly TimedLockCycle[],

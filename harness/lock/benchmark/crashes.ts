@@ -1,5 +1,5 @@
-// Turns worker crashes during a benchmark into findings that fail the run. Benchmarks record no events, so the usual checks cannot
-// see these crashes.
+// Turns worker crashes during a benchmark into findings that fail the run. Benchmarks record no events, so the usual
+// checks cannot see these crashes.
 import type { Finding } from "../../contracts/check.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { type Journal, nullJournal } from "../../history/journal.ts";

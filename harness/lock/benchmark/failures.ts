@@ -33,8 +33,8 @@ export async function findUnrecoveredFailure(
 }
 
 /**
- * Reports a lock that never recovered as inconclusive, because its circuit breaker may stay open for longer than the benchmark
- * waits.
+ * Reports a lock that never recovered as inconclusive, because its circuit breaker may stay open for longer than the
+ * benchmark waits.
  */
 export const reportUnrecoveredLocks = (benchmarks: readonly LatencyBenchmark[]): InconclusiveReason[] =>
   benchmarks.flatMap(({ arm, lastingFailure }) => {
@@ -49,8 +49,8 @@ export const reportUnrecoveredLocks = (benchmarks: readonly LatencyBenchmark[]):
   });
 
 /**
- * Reports benchmarks in which Redis's write or key counts did not match the lock's calls. Counts cannot prove that two workers held
- * one key, so the verdict is UNKNOWN instead of FAILED.
+ * Reports benchmarks in which Redis's write or key counts did not match the lock's calls. Counts cannot prove that two
+ * workers held one key, so the verdict is UNKNOWN instead of FAILED.
  */
 export function reportKeyspaceMismatches(
   latency: readonly LatencyBenchmark[],

@@ -16,27 +16,35 @@ import {
 } from "./stalls.ts";
 import type { LockCallSchedule, TimedLockCycle } from "./time-calls.ts";
 
-/** The latency benchmark's acquire rate: high enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
+/**
+ * The latency benchmark's acquire rate: high enough for a p99 within seconds, and low enough that calls do not queue on
+ * two cores.
+ */
 const CALLS_PER_SECOND = 300;
 /**
- * How many pairs of plain PINGs are timed per second, as a baseline for lock latency. It equals one worker's acquire rate in a run
- * with four workers.
+ * How many pairs of plain PINGs are timed per second, as a baseline for lock latency. It equals one worker's acquire
+ * rate in a run with four workers.
  */
 const PINGS_PER_SECOND = CALLS_PER_SECOND / 4;
 /** A lock that completes fewer calls than this share of `CALLS_PER_SECOND` is overloaded. */
 const SUSTAINED_SHARE = 0.9;
-/** An overloaded lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
+/**
+ * An overloaded lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's
+ * own backlog.
+ */
 const CAPACITY_SHARE = 0.5;
 const WARM_UP_MS = 1_000;
-/** How long V8 gets after the warm-up to finish background compilation, and to optimize the code that waits for timers. */
+/**
+ * How long V8 gets after the warm-up to finish background compilation, and to optimize the code that waits for timers.
+ */
 const SETTLE_MS = 2_000;
 const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
 /** The minimum sample count for a p99. The measurement ends once it has this many samples outside machine stalls. */
 const P99_SAMPLES = 1_000;
 /**
- * For a lock too slow to reach `P99_SAMPLES`, samples taken during machine stalls are dropped only if this fraction of all samples
- * remains.
+ * For a lock too slow to reach `P99_SAMPLES`, samples taken during machine stalls are dropped only if this fraction of
+ * all samples remains.
  */
 const MOSTLY_UNDISTURBED = 0.75;
 const SLICES = 8;
@@ -50,11 +58,14 @@ export interface LatencyBenchmarkConditions extends Pick<LockCallSchedule, "serv
   faults: readonly PlannedFault[];
   roundMs: number;
   workerCount: number;
-  /** True if the user supplied the Redis servers. They are never put under full load, and a partition replaces the Redis pause. */
+  /**
+   * True if the user supplied the Redis servers. They are never put under full load, and a partition replaces the Redis
+   * pause.
+   */
   isExternal: boolean;
   /**
-   * Times the plain PINGs that lock latency is compared with. They run in a separate process, so that the lock cannot slow them
-   * down.
+   * Times the plain PINGs that lock latency is compared with. They run in a separate process, so that the lock cannot
+   * slow them down.
    */
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   countLeaks: (() => Promise<ResourceLeakCounts>) | undefined;
@@ -81,7 +92,8 @@ export async function measureLatency(
   }
 
   async function sendWithPings(forMs: number, perSecond: number): Promise<Block> {
-    // Offset the PINGs by half the gap between two lock calls, so that they do not compete with a worker for a processor.
+    // Offset the PINGs by half the gap between two lock calls, so that they do not compete with a worker for a
+    // processor.
     const startNs = nextStartNs() + 0.5e9 / CALLS_PER_SECOND;
     const gapNs = Number.isFinite(perSecond) ? 1e9 / PINGS_PER_SECOND : 0;
     const [cycles, pings] = await Promise.all([
@@ -197,8 +209,8 @@ async function collectSamples(
 }
 
 /**
- * Attaches to each acquire-release cycle the baseline PINGs that followed it, so that both are discarded together if the machine
- * stalled.
+ * Attaches to each acquire-release cycle the baseline PINGs that followed it, so that both are discarded together if
+ * the machine stalled.
  */
 const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
   cycles.map((cycle, index) => {
@@ -207,7 +219,10 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
     return own ? { ...cycle, pingAfterAcquireNs: own.acquireNs, pingAfterReleaseNs: own.releaseNs } : cycle;
   });
 
-/** Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends early. */
+/**
+ * Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends
+ * early.
+ */
 export function needsMoreSamples(undisturbedCount: number, measuredMs: number): boolean {
   if (undisturbedCount >= P99_SAMPLES || measuredMs >= MAX_MEASURE_MS) return false;
   const isTooEarlyToTell = measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND;
@@ -223,8 +238,8 @@ export const selectPermanentJitterFaults = (faults: readonly PlannedFault[], rou
 
 /**
  * Computes the latency benchmark's statistics. Cycles near a machine stall are excluded, if enough others remain.
- * @param cycles the timed acquire-release pairs, in scheduled order. A slow lock hits the concurrency limit, and has fewer than
- * planned
+ * @param cycles the timed acquire-release pairs, in scheduled order. A slow lock hits the concurrency limit, and has
+ * fewer than planned
  */
 export function summariseLockLatencies(
   cycles: readonly TimedLockCycle[],

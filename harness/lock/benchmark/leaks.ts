@@ -1,4 +1,5 @@
-// Counts the timers, listeners and connections that a lock's calls leave behind. `getActiveResourcesInfo` would miss unref'd timers.
+// Counts the timers, listeners and connections that a lock's calls leave behind. `getActiveResourcesInfo` would miss
+// unref'd timers.
 import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { EventEmitter, getEventListeners } from "node:events";
 import { createRequire } from "node:module";
@@ -9,7 +10,10 @@ import { sum } from "../../statistics/sums.ts";
 export type ResourceLeakCounts = LatencyBenchmark["leaks"];
 
 const CYCLES = 20;
-/** The fewest acquire-release cycles in a leak check, even for a slow lock. With fewer, a single timer would look like a leak. */
+/**
+ * The fewest acquire-release cycles in a leak check, even for a slow lock. With fewer, a single timer would look like a
+ * leak.
+ */
 const MIN_CYCLES = 10;
 const LIMIT_MS = 500;
 /** How long to wait for a lock's background cleanup before counting leaks. */
@@ -20,7 +24,8 @@ interface Cycle {
 }
 
 /**
- * Counts the mean leaked resources per lock cycle. Async hooks slow every later promise, so call this last in a process.
+ * Counts the mean leaked resources per lock cycle. Async hooks slow every later promise, so call this last in a
+ * process.
  * @param runCycle acquires and releases a free key, and resolves with whether both calls succeeded
  */
 export async function countResourceLeaks(runCycle: (index: number) => Promise<boolean>): Promise<ResourceLeakCounts> {
@@ -45,8 +50,8 @@ export async function countResourceLeaks(runCycle: (index: number) => Promise<bo
 
 function watchHandles(context: AsyncLocalStorage<Cycle>): () => { timers: number; connections: number } {
   const [timers, connections] = [new Set<number>(), new Set<number>()];
-  // A timer that outlives its acquire-release cycle is a leak even if it fires during the check. Otherwise a slower machine would
-  // count fewer leaks.
+  // A timer that outlives its acquire-release cycle is a leak even if it fires during the check. Otherwise a slower
+  // machine would count fewer leaks.
   const longTimers = new Map<number, { cycle: Cycle; hasFiredLate: boolean }>();
   const hook = createHook({
     init(id, type, _trigger, resource: { _idleTimeout?: number }) {
@@ -78,8 +83,8 @@ const countListeners = (emitter: Emitter, event: string): number =>
   getEventListeners(emitter as EventEmitter, event).length;
 
 /**
- * Lists the methods that add a listener. `once` and `prependOnceListener` are covered, because they call these. Loaded classes are
- * searched too, because ioredis copies EventEmitter's methods instead of inheriting them.
+ * Lists the methods that add a listener. `once` and `prependOnceListener` are covered, because they call these. Loaded
+ * classes are searched too, because ioredis copies EventEmitter's methods instead of inheriting them.
  */
 function listAddingMethods(): (readonly [prototype: object, name: string])[] {
   // Reading only data properties keeps a package's getters from running.
@@ -95,8 +100,8 @@ function listAddingMethods(): (readonly [prototype: object, name: string])[] {
 }
 
 /**
- * Starts counting leaked event listeners. Only emitters shared by several acquire-release cycles count, because any other is
- * garbage-collected with its listeners.
+ * Starts counting leaked event listeners. Only emitters shared by several acquire-release cycles count, because any
+ * other is garbage-collected with its listeners.
  */
 function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
   const watched = new Map<Emitter, { cycles: Set<Cycle>; countsBefore: Map<string, number> }>();

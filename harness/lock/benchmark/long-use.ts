@@ -14,7 +14,10 @@ const CHECKPOINTS = 16;
 /** The calls between checkpoints are not timed, so they run concurrently, which is faster. */
 const CONCURRENT_CALLS = 50;
 const SAMPLES_PER_CHECKPOINT = 60;
-/** The lock ages no further after this much processor time or, on a busy machine or for a lock that sleeps, elapsed time. */
+/**
+ * The lock ages no further after this much processor time or, on a busy machine or for a lock that sleeps, elapsed
+ * time.
+ */
 const AGING_BUDGET_MS = { processor: 6_000, elapsed: 20_000 };
 export const LONG_USE_LIMIT_MS = 60_000;
 
@@ -68,8 +71,8 @@ async function age(call: () => Promise<boolean>, hasTime: () => boolean): Promis
 }
 
 /**
- * The processor time by which the slowest recurring call, with the pause after it, exceeds a usual one. Undefined if the
- * lock is too slow for that, or the system cannot tell the event loop's time from that of V8's helper threads.
+ * The processor time by which the slowest recurring call, with the pause after it, exceeds a usual one. Undefined if
+ * the lock is too slow for that, or the system cannot tell the event loop's time from that of V8's helper threads.
  */
 async function measureStall(call: () => Promise<unknown>): Promise<number | undefined> {
   const clock = openThreadCpuClock();

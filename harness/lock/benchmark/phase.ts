@@ -12,7 +12,9 @@ export interface BenchmarkPhase {
   nowNs(): number;
   /** A time by which every worker will have received a message that is sent now, in ns since the start of the run. */
   nextStartNs(): number;
-  /** Compares Redis's counters with the lock's calls. Absent on external servers, whose counters include other clients. */
+  /**
+   * Compares Redis's counters with the lock's calls. Absent on external servers, whose counters include other clients.
+   */
   finishAudit?: FinishKeyspaceAudit | undefined;
   signal: AbortSignal;
 }

@@ -163,7 +163,10 @@ async function addSingleWorkerCosts(
   const latency = results.latency.find((one) => one.arm === arm);
   if (!latency?.acquire.count || latency.lastingFailure) return;
 
-  /** A crash here only gives a warning, because the measurement may have caused it, as by loading the lock's module repeatedly. */
+  /**
+   * A crash here only gives a warning, because the measurement may have caused it, as by loading the lock's module
+   * repeatedly.
+   */
   async function measure<Cost>(what: string, limitMs: number, start: (worker: RoundWorkers) => Promise<Cost>) {
     if (signal.aborted) return undefined;
     // Use a new process, because V8 optimizes a reused one differently, depending on what it ran before.
@@ -198,8 +201,8 @@ const withOneWorker = (armRound: PlannedArmRound): PlannedArmRound => ({
 
 function planSteps(plan: LockPlan): Step[] {
   const plannedRounds = listArmRounds({ ...plan, trials: [], rounds: plan.rounds.slice(0, 1) });
-  // Leave a job in the queue if its lock is refused. With `--on-skip drop`, it would be acknowledged and would inflate the
-  // throughput.
+  // Leave a job in the queue if its lock is refused. With `--on-skip drop`, it would be acknowledged and would inflate
+  // the throughput.
   const atFullLoad: LockPlan = { ...plan, queueOn: "own", timesReference: false, onSkip: "leave" };
   const hasBaseline = plan.arms.some(({ role }) => role === "control");
   const steps: Step[] = [];
@@ -213,8 +216,8 @@ function planSteps(plan: LockPlan): Step[] {
 }
 
 /**
- * Starts a benchmark's workers. Latency is measured through the fault proxy, as in the rounds. Throughput bypasses the proxy, which
- * would be its bottleneck.
+ * Starts a benchmark's workers. Latency is measured through the fault proxy, as in the rounds. Throughput bypasses the
+ * proxy, which would be its bottleneck.
  */
 function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
   return startWorkersForRound(armRound, name === "latency" ? options : bypassProxy(options), "benchmark");
@@ -261,8 +264,8 @@ async function throughputOf(
 }
 
 /**
- * Runs a benchmark, and lets it verify through Redis's counters that the lock really wrote its keys. Rejects if a worker crashes or
- * stops responding.
+ * Runs a benchmark, and lets it verify through Redis's counters that the lock really wrote its keys. Rejects if a
+ * worker crashes or stops responding.
  */
 async function runPhase<Measured>(
   workers: RoundWorkers,

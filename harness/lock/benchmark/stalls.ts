@@ -12,8 +12,8 @@ export interface MachineStall {
 
 const TICK_MS = 1;
 /**
- * The shortest timer delay that counts as a stall. Node's timers count whole milliseconds, so shorter delays occur on an idle
- * machine too.
+ * The shortest timer delay that counts as a stall. Node's timers count whole milliseconds, so shorter delays occur on
+ * an idle machine too.
  */
 const MIN_STALL_NS = 1.3e6;
 /** Lock calls this close to a machine stall are dropped too, because stalls are observed on only one core. */
@@ -23,13 +23,13 @@ const BURST_GAP_NS = 100e6;
 /** Machine stalls shorter than this fraction of the median acquire latency are ignored. */
 const NEGLIGIBLE_SHARE = 0.1;
 /**
- * An acquire-release cycle that used the CPU for less than this fraction of its duration was mostly waiting, so it is not blamed for
- * a machine stall.
+ * An acquire-release cycle that used the CPU for less than this fraction of its duration was mostly waiting, so it is
+ * not blamed for a machine stall.
  */
 const BUSY_SHARE = 0.4;
 /**
- * The largest fraction of lock calls that may be suspected of causing machine stalls, which keeps their samples. Beyond it, none is
- * suspected, because nearly every stall would be blamed on the lock and nothing would be filtered.
+ * The largest fraction of lock calls that may be suspected of causing machine stalls, which keeps their samples. Beyond
+ * it, none is suspected, because nearly every stall would be blamed on the lock and nothing would be filtered.
  */
 const MAX_TAIL_SHARE = 0.15;
 
@@ -41,7 +41,10 @@ export async function recordStallsDuring<Measured>(
   return [await measure().finally(meter.stop), meter.stalls];
 }
 
-/** Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its Redis. */
+/**
+ * Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its
+ * Redis.
+ */
 function startStallMeter(nowNs: () => number): { stalls: readonly MachineStall[]; stop(): void } {
   const stalls: MachineStall[] = [];
   let dueNs = nowNs() + TICK_MS * 1e6;
@@ -54,7 +57,8 @@ function startStallMeter(nowNs: () => number): { stalls: readonly MachineStall[]
 }
 
 /**
- * Selects the acquire-release cycles that did not start near a machine stall. Two rules keep a lock from hiding its own slow calls:
+ * Selects the acquire-release cycles that did not start near a machine stall. Two rules keep a lock from hiding its own
+ * slow calls:
  * - Only a cycle's start time matters, because a long call is more likely to overlap a stall.
  * - A stall is ignored if it began during a cycle with unusually high CPU use, which may have caused it.
  * Without CPU times, any slow cycle is assumed to be the cause, unless the stall stopped all other calls too.
@@ -95,7 +99,10 @@ function mayHaveCaused(
   return cpuNs !== undefined || all.some(beganMeanwhile);
 }
 
-/** Counts the acquire-release cycles that may have timed out because a machine stall took a significant part of their duration. */
+/**
+ * Counts the acquire-release cycles that may have timed out because a machine stall took a significant part of their
+ * duration.
+ */
 export const countLockCyclesHitByStalls = (
   cycles: readonly TimedLockCycle[],
   stalls: readonly MachineStall[],
@@ -108,11 +115,17 @@ export const countLockCyclesHitByStalls = (
     ),
   ).length;
 
-/** Counts the requests scheduled during machine stalls. Up to this many may be unanswered at the end through no fault of the lock. */
+/**
+ * Counts the requests scheduled during machine stalls. Up to this many may be unanswered at the end through no fault of
+ * the lock.
+ */
 export const countRequestsDueInStalls = (stalls: readonly MachineStall[], perSecond: number): number =>
   Math.floor((perSecond * sum(stalls, ({ startNs, endNs }) => endNs - startNs)) / 1e9);
 
 const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedLockCycle): number => acquireNs + releaseNs;
 
-/** The CPU time of an acquire and its release. If it was not measured, assumes that the lock computed throughout both calls. */
+/**
+ * The CPU time of an acquire and its release. If it was not measured, assumes that the lock computed throughout both
+ * calls.
+ */
 const busyNsOf = (cycle: TimedLockCycle): number => Math.min(cycle.cpuNs ?? Number.POSITIVE_INFINITY, callsNsOf(cycle));

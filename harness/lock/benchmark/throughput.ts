@@ -19,8 +19,8 @@ import {
 /** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
 /**
- * The throughput benchmark stops once the 95% confidence interval of its lock/no-lock ratio is this narrow on each side, subject to
- * a minimum and a maximum duration.
+ * The throughput benchmark stops once the 95% confidence interval of its lock/no-lock ratio is this narrow on each
+ * side, subject to a minimum and a maximum duration.
  */
 const TARGET_MARGIN = 0.05;
 const MIN_MEASURE_MS = 3_000;
@@ -36,11 +36,12 @@ const TOP_UP_EVERY_MS = 10;
 const BACKLOG = 2_000;
 
 /**
- * Measures jobs per second with a queue that is never empty and jobs that take no time. The same workers alternate between short
- * slices with and without the lock, so anything that slows the machine slows both.
+ * Measures jobs per second with a queue that is never empty and jobs that take no time. The same workers alternate
+ * between short slices with and without the lock, so anything that slows the machine slows both.
  *
- * A second set of workers for the slices without the lock would compete for the same cores. That lowers both rates, and a lock that
- * leaks timers would still slow it down. `compare` detects such a lock by its CPU time and its leaks instead.
+ * A second set of workers for the slices without the lock would compete for the same cores. That lowers both rates, and
+ * a lock that leaks timers would still slow it down. `compare` detects such a lock by its CPU time and its leaks
+ * instead.
  */
 export async function measureThroughput(
   phase: BenchmarkPhase,
@@ -80,7 +81,8 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   const readBusyShare = watchCpuUtilization();
   let measuredMs = 0;
   do {
-    // Jobs get faster as V8 optimizes them, so shorten the time slices to get more comparisons with and without the lock.
+    // Jobs get faster as V8 optimizes them, so shorten the time slices to get more comparisons with and without the
+    // lock.
     schedule = plan(chooseTimeSliceMs(spansOf(timed), schedule), BLOCK_MS * scale);
     timed = await workers.timeJobs(schedule);
     const rates = throughputByTimeSlice(spansOf(timed), schedule);
@@ -110,15 +112,18 @@ export function needsMoreThroughputSamples(
 const spansOf = (timed: readonly TimedJobs[]): JobTimeSpan[] => timed.flatMap(({ spans }) => spans);
 
 /**
- * Chooses how often the throughput benchmark switches between lock and no lock. The start of each period is discarded, and must be
- * long enough for an average locked job from the previous period to finish.
+ * Chooses how often the throughput benchmark switches between lock and no lock. The start of each period is discarded,
+ * and must be long enough for an average locked job from the previous period to finish.
  */
 export function chooseTimeSliceMs(spans: readonly JobTimeSpan[], previous: TimeSliceSchedule): number {
   const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
 }
 
-/** @throws Error if jobs with the lock are so slow that they fill the no-lock time slices too, which would distort both throughputs */
+/**
+ * @throws Error if jobs with the lock are so slow that they fill the no-lock time slices too, which would distort both
+ * throughputs
+ */
 export function assertJobsFitTimeSlices(spans: readonly JobTimeSpan[], schedule: TimeSliceSchedule): void {
   const jobMs = meanLockedJobMs(spans, schedule);
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
@@ -128,7 +133,10 @@ export function assertJobsFitTimeSlices(spans: readonly JobTimeSpan[], schedule:
     );
 }
 
-/** The mean duration of jobs that used the lock. Only the later half counts, because the workers may still have been warming up. */
+/**
+ * The mean duration of jobs that used the lock. Only the later half counts, because the workers may still have been
+ * warming up.
+ */
 function meanLockedJobMs(spans: readonly JobTimeSpan[], schedule: TimeSliceSchedule): number | null {
   const locked = spans
     .filter(([startNs]) => timeSliceUsesLock(timeSliceIndexAt(schedule, startNs)))
@@ -137,8 +145,8 @@ function meanLockedJobMs(spans: readonly JobTimeSpan[], schedule: TimeSliceSched
 }
 
 /**
- * Computes jobs per second in each of the alternating time slices with and without the lock. Jobs finish in batches, so one that
- * crosses a slice's edge counts proportionally.
+ * Computes jobs per second in each of the alternating time slices with and without the lock. Jobs finish in batches, so
+ * one that crosses a slice's edge counts proportionally.
  */
 export function throughputByTimeSlice(
   spans: readonly JobTimeSpan[],

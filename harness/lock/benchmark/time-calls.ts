@@ -23,8 +23,8 @@ export interface LockCallSchedule {
   /** How long after `endNs` a worker still sends requests that are overdue. */
   catchUpNs: number;
   /**
-   * The PIDs of the local Redis servers, for measuring CPU time. Absent if the lock runs outside the worker, where CPU time is not
-   * measured.
+   * The PIDs of the local Redis servers, for measuring CPU time. Absent if the lock runs outside the worker, where CPU
+   * time is not measured.
    */
   serverPids?: readonly number[] | undefined;
 }
@@ -57,8 +57,8 @@ export interface BenchmarkCaller extends Pick<ConnectedWorker, "journal" | "assi
 }
 
 /**
- * A benchmark phase waits for its in-flight calls, so that they do not delay the next phase. It gives up after this long without a
- * reply.
+ * A benchmark phase waits for its in-flight calls, so that they do not delay the next phase. It gives up after this
+ * long without a reply.
  */
 const LAST_CALLS_MS = 3_000;
 
@@ -101,8 +101,8 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: LockCallSched
 }
 
 /**
- * Creates a stub lock whose acquire and release each send one PING, so that the same code can time both a lock and bare Redis round
- * trips.
+ * Creates a stub lock whose acquire and release each send one PING, so that the same code can time both a lock and bare
+ * Redis round trips.
  */
 export const createPingOnlyLockStub = ({ ping }: PingLatencyProbe): BenchmarkCaller["lock"] => ({
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
@@ -146,7 +146,9 @@ export function openThreadCpuClock(pid: number | "self" = "self"): CpuClock | un
   };
 }
 
-/** Opens a reader for the total CPU time of this process and of the main threads of `pids`, as far as they can be read. */
+/**
+ * Opens a reader for the total CPU time of this process and of the main threads of `pids`, as far as they can be read.
+ */
 function openCpuClock(pids: readonly number[]): CpuClock {
   const clocks = pids.flatMap((pid) => openThreadCpuClock(pid) ?? []);
   return {

@@ -6,7 +6,10 @@ import { toDelayMs } from "../../core/waiting.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { executeDeliveredJob } from "../worker/execution.ts";
 
-/** Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared clock. */
+/**
+ * Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared
+ * clock.
+ */
 export interface TimeSliceSchedule {
   /** When the first time slice begins, relative to the start of the run. */
   startNs: number;

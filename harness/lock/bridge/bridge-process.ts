@@ -8,15 +8,15 @@ import { spawnUserHelper } from "../../sandbox/programs.ts";
 import { reportStderr } from "./stderr.ts";
 
 /**
- * A message to the subprocess that runs a lock in another language. `run` calls the lock. `end` makes that call's work callback
- * return, or throw the error.
+ * A message to the subprocess that runs a lock in another language. `run` calls the lock. `end` makes that call's work
+ * callback return, or throw the error.
  */
 type BridgeRequest = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
 
 const tookNs = z.number().nonnegative();
 /**
- * A message from the subprocess that runs a lock in another language. `work`: the lock has invoked the work callback. `over`: the
- * lock has returned, or has thrown the error.
+ * A message from the subprocess that runs a lock in another language. `work`: the lock has invoked the work callback.
+ * `over`: the lock has returned, or has thrown the error.
  */
 const lineSchema = z.union([
   z.tuple([z.literal("ready")]),
@@ -40,9 +40,9 @@ interface BridgeListeners {
 const STDERR_TAIL = 4_000;
 
 /**
- * Starts the process for a lock in another language, and waits until the lock is loaded. The process stays in the worker's process
- * group, so faults that pause or kill the worker hit it too. Lock calls are concurrent, so the blocking pipe that replicas use does
- * not fit.
+ * Starts the process for a lock in another language, and waits until the lock is loaded. The process stays in the
+ * worker's process group, so faults that pause or kill the worker hit it too. Lock calls are concurrent, so the
+ * blocking pipe that replicas use does not fit.
  * @throws Error with the last error line of stderr, if the process exits before it is ready
  */
 export function startLanguageBridgeProcess(

@@ -21,8 +21,10 @@ export function describeNonJavaScriptLock(module: BridgedModule): Partial<LockCa
 }
 
 /**
- * Creates a proxy for a lock that runs in another language's process. Each result includes the call's duration in that process.
- * @param onFailure is called if the process exits unexpectedly. By default the worker crashes, as it would with an in-process lock
+ * Creates a proxy for a lock that runs in another language's process. Each result includes the call's duration in that
+ * process.
+ * @param onFailure is called if the process exits unexpectedly. By default the worker crashes, as it would with an
+ * in-process lock
  */
 export async function createNonJavaScriptLock(
   module: BridgedModule,

@@ -5,7 +5,10 @@ import { resolveDistFile } from "../../core/folders.ts";
 
 export const BRIDGE_GUIDE_PATH = "docs/guides/lock-in-another-language.md";
 
-/** The folder with a language's example lock and its bridge, the script through which Holdfast calls a lock in that language. */
+/**
+ * The folder with a language's example lock and its bridge, the script through which Holdfast calls a lock in that
+ * language.
+ */
 export const languageBridgeFolder = (name: string): string => resolveDistFile(`workloads/bridges/${name}`);
 
 /** Detects a lock's language from its file extension. Undefined if the file implements the bridge protocol itself. */
@@ -14,8 +17,8 @@ export function detectLockLanguage({ path, options }: Omit<ConfiguredModule, "na
 }
 
 /**
- * Builds the command line that runs a lock in another language. A `holdfast-bridge` script next to the lock overrides the bundled
- * one.
+ * Builds the command line that runs a lock in another language. A `holdfast-bridge` script next to the lock overrides
+ * the bundled one.
  */
 export function languageBridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
   const language = detectLockLanguage(lock);
@@ -27,7 +30,10 @@ export function languageBridgeCommand(lock: Omit<ConfiguredModule, "name">): str
   return [...start, existsSync(own) ? own : join(languageBridgeFolder(language.name), file), lock.path];
 }
 
-/** Finds the no-op lock for the same language. Undefined if the lock is JavaScript, or implements the bridge protocol itself. */
+/**
+ * Finds the no-op lock for the same language. Undefined if the lock is JavaScript, or implements the bridge protocol
+ * itself.
+ */
 export function findNoOpLock<Module extends ConfiguredModule>(lock: Module): Module | undefined {
   const language = detectLockLanguage(lock);
   return language && { ...lock, path: join(languageBridgeFolder("baselines"), `no-lock${language.ending}`) };

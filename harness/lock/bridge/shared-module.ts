@@ -4,8 +4,8 @@ import { type Warning, warning } from "../../verdict/warnings.ts";
 import { detectLockLanguage } from "./languages.ts";
 
 /**
- * Warns that a failed lock in another language was called from several threads or fibers. It may not be thread-safe, yet work in an
- * application that runs one job per process.
+ * Warns that a failed lock in another language was called from several threads or fibers. It may not be thread-safe,
+ * yet work in an application that runs one job per process.
  */
 export function listThreadSafetyWarnings(
   { arms, concurrency }: Pick<LockPlan, "arms" | "concurrency">,

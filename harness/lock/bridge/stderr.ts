@@ -1,5 +1,5 @@
-// Records the stderr of a lock in another language. One of its threads can die without ending the process, and only stderr shows
-// why.
+// Records the stderr of a lock in another language. One of its threads can die without ending the process, and only
+// stderr shows why.
 import { redactSecrets } from "../../core/secrets.ts";
 import type { Journal } from "../../history/journal.ts";
 

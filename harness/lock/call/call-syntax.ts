@@ -3,8 +3,8 @@ import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
 
 /**
- * The variable that replaces `default` (a module's default export) when a `--call` expression is compiled, because `default` is a
- * keyword.
+ * The variable that replaces `default` (a module's default export) when a `--call` expression is compiled, because
+ * `default` is a keyword.
  */
 export const DEFAULT_EXPORT_ALIAS = "$default";
 
@@ -39,8 +39,10 @@ export function parseCallStatements(text: string): ParsedCallStatement[] {
 }
 
 /**
- * Hoists each inline instance, such as `new Locks(redis)` in `new Locks(redis).run(name, work)`, into a separate statement.
- * @param isFixed whether a variable has the same value for all jobs. Instances that use per-job variables are not hoisted
+ * Hoists each inline instance, such as `new Locks(redis)` in `new Locks(redis).run(name, work)`, into a separate
+ * statement.
+ * @param isFixed whether a variable has the same value for all jobs. Instances that use per-job variables are not
+ * hoisted
  */
 export function hoistConstructorCalls(
   steps: readonly ParsedCallStatement[],

@@ -7,8 +7,8 @@ import { type ModuleExports, type ProjectImporter, projectImporterFor } from "./
 import { isSuppliedRedisClient } from "./supplied.ts";
 
 /**
- * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its own option
- * named `call`.
+ * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its
+ * own option named `call`.
  */
 export const readCallOption = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
   typeof call === "string" && call.includes("(") ? call : undefined;
@@ -20,8 +20,8 @@ export function hasFixedLockKey(options: Readonly<Record<string, unknown>>): boo
 }
 
 /**
- * The file suffix of a wrapper module that sets up the user's lock for testing: `locks.holdfast.mts` wraps `locks.ts`. Reports call
- * both `locks`.
+ * The file suffix of a wrapper module that sets up the user's lock for testing: `locks.holdfast.mts` wraps `locks.ts`.
+ * Reports call both `locks`.
  */
 export const WRAPPER_FILE_SUFFIX = ".holdfast.mts";
 
@@ -53,7 +53,10 @@ export function createLockAdapterFromCallOption(
   };
 }
 
-/** Explains a `redis` that is not the connected client which the user may expect. Undefined if Holdfast supplied it, or it is unused. */
+/**
+ * Explains a `redis` that is not the connected client which the user may expect. Undefined if Holdfast supplied it, or
+ * it is unused.
+ */
 function adviseOnOwnClient(redis: unknown, file: string): string | undefined {
   if (redis === undefined || isSuppliedRedisClient(redis)) return undefined;
   return (

@@ -1,4 +1,5 @@
-// Reads what a lock's file imports. It reads the source text, because the types that a constructor needs are gone after translation.
+// Reads what a lock's file imports. It reads the source text, because the types that a constructor needs are gone after
+// translation.
 import { realpathSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -15,8 +16,8 @@ export type ModuleExports = Record<string, unknown>;
 /** Imports values from the project that contains a lock's file, within one process. */
 export interface ProjectImporter {
   /**
-   * Loads a value that the lock's file or its local dependencies import. Undefined if there is no such import, or if Holdfast
-   * supplies the value.
+   * Loads a value that the lock's file or its local dependencies import. Undefined if there is no such import, or if
+   * Holdfast supplies the value.
    */
   importName(name: string): Promise<unknown>;
   /** The exports of the project's Redis library. */
@@ -83,8 +84,8 @@ interface ScannedImports {
 const importsByFile = new Map<string, ScannedImports>();
 
 /**
- * Lists a file's imports, plus the imports and exports of the project files that it imports. If names clash, the shallowest import
- * wins.
+ * Lists a file's imports, plus the imports and exports of the project files that it imports. If names clash, the
+ * shallowest import wins.
  */
 export const listImports = (file: string): ReadonlyMap<string, ImportBinding> => scanImports(file).byName;
 
@@ -114,8 +115,8 @@ function scanImports(file: string): ScannedImports {
 }
 
 /**
- * True if this `--call` variable is the Redis client that Holdfast creates. That is `redis`, unless the lock's file imports a
- * `redis` from its own project.
+ * True if this `--call` variable is the Redis client that Holdfast creates. That is `redis`, unless the lock's file
+ * imports a `redis` from its own project.
  */
 export function isInjectedRedisClient(name: string, file: string): boolean {
   if (name !== "redis") return false;
@@ -123,10 +124,15 @@ export function isInjectedRedisClient(name: string, file: string): boolean {
   return !binding?.isDirect || withRealFileSystem(() => resolveProjectFile(binding)) === undefined;
 }
 
-/** The clients whose native code connects to Redis. Node does not see those connections, so they cannot be redirected. */
+/**
+ * The clients whose native code connects to Redis. Node does not see those connections, so they cannot be redirected.
+ */
 const NATIVE_CLIENTS = ["@valkey/valkey-glide"];
 
-/** The native Redis client that a lock's file imports, directly or through files of its project, if it imports no other client. */
+/**
+ * The native Redis client that a lock's file imports, directly or through files of its project, if it imports no other
+ * client.
+ */
 export function findNativeClient(file: string): string | undefined {
   const packages = scanImports(file).all.map(({ specifier }) => packageNameOf(specifier));
   return packages.some((name) => REDIS_LIBRARIES.includes(name))
@@ -148,7 +154,10 @@ function listDependencies(folder: string): string[] {
   return dirname(folder) === folder ? names : [...names, ...listDependencies(dirname(folder))];
 }
 
-/** Finds the Redis library to use: the one that the file imports, else a dependency of its project, else Holdfast's own ioredis. */
+/**
+ * Finds the Redis library to use: the one that the file imports, else a dependency of its project, else Holdfast's own
+ * ioredis.
+ */
 export const findClientLibrary = (file: string): Omit<ImportBinding, "exported"> =>
   librariesByFile.getOrInsertComputed(file, () => withRealFileSystem(() => chooseLibrary(toRealPath(file))));
 

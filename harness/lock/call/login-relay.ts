@@ -5,7 +5,10 @@ import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
-/** A local proxy that adds the Redis server's TLS, login and database to connections from a client that lacks these settings. */
+/**
+ * A local proxy that adds the Redis server's TLS, login and database to connections from a client that lacks these
+ * settings.
+ */
 export interface RedisAuthProxy {
   address: Pick<LockNode, "host" | "port">;
   /** Allows this socket to use the relay. The relay is authenticated, so it rejects all other connections. */

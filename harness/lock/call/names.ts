@@ -1,4 +1,5 @@
-// Resolves the names in `--call`, in this order: the module's exports, globals, values that Holdfast supplies, the module's imports.
+// Resolves the names in `--call`, in this order: the module's exports, globals, values that Holdfast supplies, the
+// module's imports.
 import type { LockContext } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import type { VariableReference } from "./call-syntax.ts";
@@ -25,8 +26,8 @@ const GLOBALS: ModuleExports = {
 const SUPPLIED: ModuleExports = { config: envConfigService, stub: noOpStub };
 
 /**
- * Returns a function that resolves the variables of `--call` for one worker, and rejects on an unknown name. Methods of the default
- * export keep their `this`.
+ * Returns a function that resolves the variables of `--call` for one worker, and rejects on an unknown name. Methods of
+ * the default export keep their `this`.
  * @throws Error if a called export is not a function
  */
 export function resolveCallVariables(

@@ -16,8 +16,8 @@ const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs
 
 interface Step {
   /**
-   * Evaluates the statement. Worker and job variables are passed separately, because merging them would cost a tenth of a `--rate
-   * max` cycle.
+   * Evaluates the statement. Worker and job variables are passed separately, because merging them would cost a tenth of
+   * a `--rate max` cycle.
    */
   run(ofWorker: ModuleExports, ofJob: ModuleExports): unknown;
   /** The variable to which the statement assigns its value, or an empty string. */

@@ -14,7 +14,9 @@ export type { ModuleExports, ProjectImporter };
 const BUILT = resolveDistFile("") + sep;
 export const isHoldfastFile = (file: string): boolean => file.startsWith(BUILT);
 
-/** Node cannot link the module: it uses an alias, an import without an extension, TypeScript, or another module format. */
+/**
+ * Node cannot link the module: it uses an alias, an import without an extension, TypeScript, or another module format.
+ */
 const NEEDS_LOADER =
   /^(ERR_)?MODULE_NOT_FOUND|^ERR_(UNKNOWN_FILE_EXTENSION|UNSUPPORTED_|REQUIRE_|IMPORT_A|INVALID_MODULE_SPECIFIER)|Named export|provide an export|in ES module scope|outside a module|Client Component/;
 
@@ -45,8 +47,8 @@ function findLoader(file: string): Promise<Loader> {
 }
 
 /**
- * Loads `reflect-metadata` if the project has it. The lock may rely on the application's entry point to import it, but that never
- * runs here.
+ * Loads `reflect-metadata` if the project has it. The lock may rely on the application's entry point to import it, but
+ * that never runs here.
  */
 export function loadPolyfills(file: string): void {
   if (!isHoldfastFile(file) && findPackageFolder("reflect-metadata", file)) createRequire(file)("reflect-metadata");
@@ -69,10 +71,15 @@ async function importFile(file: string): Promise<unknown> {
   return module;
 }
 
-/** Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load the file. */
+/**
+ * Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load
+ * the file.
+ */
 export const loadWorkload = (path: string): Promise<ModuleExports> => loadModule(path, importFile);
 
-/** Evaluates a user's module again, with the project files that it imports. Installed packages are not evaluated again. */
+/**
+ * Evaluates a user's module again, with the project files that it imports. Installed packages are not evaluated again.
+ */
 export async function loadFreshCopy(path: string): Promise<{ module: ModuleExports; project: ProjectImporter }> {
   const loader = await createLoader(false);
   const module = await loadModule(path, (file) => loader.load(realpathSync(file)));

@@ -16,24 +16,29 @@ type Address = Pick<LockNode, "host" | "port">;
 
 interface Redirection {
   to: Address;
-  /** The local proxy that adds TLS, credentials and a database number to redirected connections, if the test's Redis needs them. */
+  /**
+   * The local proxy that adds TLS, credentials and a database number to redirected connections, if the test's Redis
+   * needs them.
+   */
   relay?: RedisAuthProxy | undefined;
   /** The run's own servers. Connections to them are not redirected. */
   given: readonly Address[];
   /**
-   * True if the lock's module implements Holdfast's adapter interface. It may use other services too, so only connections that
-   * appear to be for Redis are redirected.
+   * True if the lock's module implements Holdfast's adapter interface. It may use other services too, so only
+   * connections that appear to be for Redis are redirected.
    */
   isAdapter: boolean;
   /**
-   * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside `runInLockContext` are
-   * then redirected.
+   * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside
+   * `runInLockContext` are then redirected.
    */
   sharesProcess: boolean;
   /** The environment variables that point the lock at Redis. See `chooseRedisEnv`. */
   variables: NodeJS.ProcessEnv;
   onOwnAddress?(): void;
-  /** Called with a redirected connection's original address when it sends its first Redis command after the handshake. */
+  /**
+   * Called with a redirected connection's original address when it sends its first Redis command after the handshake.
+   */
   onUse(host: string, port: number): void;
 }
 
@@ -41,17 +46,20 @@ const REDIS_PACKAGE = /node_modules[/\\](@redis|ioredis|iovalkey|redis\d*)[/\\]/
 
 let current: Redirection | undefined;
 let restore = (): void => {};
-/** Marks the lock's async context. AsyncLocalStorage slows every promise in the process, so it is used only with `sharesProcess`. */
+/**
+ * Marks the lock's async context. AsyncLocalStorage slows every promise in the process, so it is used only with
+ * `sharesProcess`.
+ */
 const inLock = new AsyncLocalStorage<true>();
 
 /**
- * Redirects a lock's connections to the run's Redis, whatever their address. Call it after `identifyConnectionsToProxy`, which needs the new
- * address.
+ * Redirects a lock's connections to the run's Redis, whatever their address. Call it after
+ * `identifyConnectionsToProxy`, which needs the new address.
  */
 export function redirectLockConnections(redirection: Redirection): void {
   current = redirection;
-  // Set variables such as REDIS_URL for the lock, unless the user's job runs in this process too and would mistake them for its own
-  // server.
+  // Set variables such as REDIS_URL for the lock, unless the user's job runs in this process too and would mistake them
+  // for its own server.
   const withdrawAddress = redirection.sharesProcess ? undefined : setMissingEnv(redirection.variables);
   const restoreFetch = emulateRedisRestApi(() =>
     redirection.sharesProcess && !inLock.getStore() ? undefined : process,
@@ -125,8 +133,8 @@ export const runInLockContext = <Value>(run: () => Value): Value =>
   current?.sharesProcess ? inLock.run(true, run) : run();
 
 /**
- * Wraps a lock so that all its code runs in a marked async context. Its connections can then be redirected without affecting the
- * job's.
+ * Wraps a lock so that all its code runs in a marked async context. Its connections can then be redirected without
+ * affecting the job's.
  */
 export function bindToLockContext(createLock: CreateLock): CreateLock {
   if (!current?.sharesProcess) return createLock;

@@ -16,8 +16,8 @@ const suppliedClients = new WeakSet<object>();
 export const isSuppliedRedisClient = (value: unknown): boolean => suppliedClients.has(Object(value));
 
 /**
- * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that library's
- * defaults.
+ * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that
+ * library's defaults.
  */
 export async function connectInjectedRedisClient(context: LockContext, project: ProjectImporter): Promise<object> {
   const client = await connectClient(context, project);
@@ -35,7 +35,8 @@ async function connectClient(context: LockContext, project: ProjectImporter): Pr
     client = new (library.default as new (options: object) => Client)(options);
   } else {
     const { host, port, localAddress, tls, db } = options;
-    // Pass the address both at the top level and in `socket`, because node-redis 3 reads the former, and later versions the latter.
+    // Pass the address both at the top level and in `socket`, because node-redis 3 reads the former, and later versions
+    // the latter.
     const socket = { host, port, localAddress, tls: tls !== undefined, ...tls };
     client = (library.createClient as (options: object) => Client)({ ...options, socket, database: db });
     client.connect?.().catch(ignore);
@@ -49,7 +50,8 @@ async function connectClient(context: LockContext, project: ProjectImporter): Pr
 export const noOpStub: unknown = new Proxy(ignore, {
   get(_, name) {
     if (name === Symbol.toPrimitive) return () => "stub";
-    // When stubbing an OpenTelemetry tracer, run the callback of `startActiveSpan`, because it contains the application's code.
+    // When stubbing an OpenTelemetry tracer, run the callback of `startActiveSpan`, because it contains the
+    // application's code.
     if (name === "startActiveSpan")
       return (...args: unknown[]) => (args.at(-1) as (span: unknown) => unknown)(noOpStub);
     return name === "then" || typeof name === "symbol" ? undefined : noOpStub;

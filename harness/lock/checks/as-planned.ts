@@ -5,7 +5,8 @@ import { sampledCpuWaitMs } from "../../history/fault-windows.ts";
 import { indexRoundEvents } from "../../history/round-index.ts";
 import { measureTraceDelays, subtractServerPauses } from "../../history/trace-times.ts";
 
-// Starts the message for a failure test that proved nothing, because the situation it was meant to provoke never occurred.
+// Starts the message for a failure test that proved nothing, because the situation it was meant to provoke never
+// occurred.
 
 export const SCENARIO_NOT_REACHED_PREFIX = "A situation that this test requires did not occur:";
 
@@ -22,7 +23,9 @@ export function whyScenarioNotReached(
   return `${SCENARIO_NOT_REACHED_PREFIX} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
-/** If a job or a fault starts more than this late, the machine counts as too busy for the test's timing to be trusted. */
+/**
+ * If a job or a fault starts more than this late, the machine counts as too busy for the test's timing to be trusted.
+ */
 export const MAX_START_DELAY_MS = 150;
 
 /** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */
@@ -36,7 +39,9 @@ export function explainDeviationFromPlan(armRounds: readonly ArmRound[]): string
   return undefined;
 }
 
-/** Describes evidence that the machine was too busy for timing-dependent findings to count. Undefined if there is none. */
+/**
+ * Describes evidence that the machine was too busy for timing-dependent findings to count. Undefined if there is none.
+ */
 export function whyMachineTooBusy(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
   return lateStart(armRounds, plan) ?? lateTrace(armRounds) ?? starvedWorker(armRounds, plan);
 }

@@ -13,21 +13,28 @@ export interface LockPropertyChecker {
   property: string;
   /** Describes each kind of problem that this checker can report, keyed by its tag, such as `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
-  /** Selects what must have happened in a run, such as contested acquires, before this property may be reported as passed. */
+  /**
+   * Selects what must have happened in a run, such as contested acquires, before this property may be reported as
+   * passed.
+   */
   claim: PropertyKind | ((rounds: readonly LockRound[]) => PropertyKind);
   /**
-   * Counts the events that exercised the property in a round, such as contested acquires, or returns a short reason why it is not
-   * applicable.
+   * Counts the events that exercised the property in a round, such as contested acquires, or returns a short reason why
+   * it is not applicable.
    */
   tested(round: LockRound): PropertyEvidence["evidence"] | string;
-  /** Explains why the round did not exercise the property. If it returns undefined, the report uses a generic message. */
+  /**
+   * Explains why the round did not exercise the property. If it returns undefined, the report uses a generic message.
+   */
   whyNotTested?(round: LockRound): string | undefined;
   cases(round: LockRound): Anomaly[];
   /** Describes possible violations that the history can neither prove nor rule out. */
   doubts?(round: LockRound): string[];
 }
 
-/** One occurrence of wrong or suspicious lock behavior. All occurrences with the same tag are merged into one finding. */
+/**
+ * One occurrence of wrong or suspicious lock behavior. All occurrences with the same tag are merged into one finding.
+ */
 export interface Anomaly {
   /** True for a call that hung only because it kept waiting for a command that Redis had not answered. */
   lacksTimeout?: boolean;
@@ -45,11 +52,13 @@ export interface Anomaly {
   message(): string;
   notes(): readonly AnnotatedEvent[];
   /**
-   * Set if no lock could have prevented this anomaly, for example because the job outlasted its TTL. The run may then report it as
-   * not guaranteed instead of failing.
+   * Set if no lock could have prevented this anomaly, for example because the job outlasted its TTL. The run may then
+   * report it as not guaranteed instead of failing.
    */
   limit?: Limit | undefined;
-  /** True to report this anomaly as a warning, and false as a violation. If absent, the default for its kind applies. */
+  /**
+   * True to report this anomaly as a warning, and false as a violation. If absent, the default for its kind applies.
+   */
   isHarmless?: boolean | undefined;
   /** Overrides the finding class's default cause and fix. */
   diagnosis?: (() => Diagnosis | undefined) | undefined;
@@ -86,7 +95,10 @@ export const formatMilliseconds = (ms: number): string => formatNanoseconds(ms *
 
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
 
-/** A diagnosis for a history that several mistakes could produce. `seen` states only facts, and the advice must fit each mistake. */
+/**
+ * A diagnosis for a history that several mistakes could produce. `seen` states only facts, and the advice must fit each
+ * mistake.
+ */
 export const observation = (seen: string, advice?: string): Diagnosis => ({
   ...provenCause(seen, advice),
   isObservation: true,
@@ -96,7 +108,9 @@ export const observation = (seen: string, advice?: string): Diagnosis => ({
 export const TAKE_A_KEY_ADVICE =
   "Take a key before each job (SET key token NX PX ttl), and run the job only if Redis answers OK. Do not fall back to a lock in memory, or to no lock.";
 
-/** Counts the lock grants whose Redis key appears in the command trace, or returns the reason why keys cannot be traced. */
+/**
+ * Counts the lock grants whose Redis key appears in the command trace, or returns the reason why keys cannot be traced.
+ */
 export function countTracedAcquisitions(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
   if (!decides || !usesRedis) return "the lock stores no keys of its own in Redis";

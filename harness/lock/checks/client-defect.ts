@@ -1,4 +1,5 @@
-// Detects a defect of node-redis 5, so that the lock is not blamed for it. `simulation/node/redis-clients.ts` observes the defect.
+// Detects a defect of node-redis 5, so that the lock is not blamed for it. `simulation/node/redis-clients.ts` observes
+// the defect.
 
 import type { FindingClass } from "../../contracts/check.ts";
 import type { SampleDetail } from "../../contracts/history.ts";
@@ -15,7 +16,10 @@ export const CLIENT_DEFECT: FindingClass = {
   suspicion: true,
 };
 
-/** Lists the periods in which a worker's client confused its replies, each with the jobs that the worker had during that period. */
+/**
+ * Lists the periods in which a worker's client confused its replies, each with the jobs that the worker had during that
+ * period.
+ */
 export function findConfusedClients(round: LockRound): Anomaly[] {
   const changes = round.index.samples.filter(({ detail }) => detail?.confusedClient !== undefined);
   return changes.flatMap((start): Anomaly[] => {

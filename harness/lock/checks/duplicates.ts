@@ -16,8 +16,9 @@ export interface DuplicateJob {
   /** The job's effects, in the order in which they were sent. */
   effects: readonly ExecutionEffect[];
   /**
-   * How the job came to run twice. `concurrent`: two executions overlapped. `sequential`: none did. `inherent`: sequential, and
-   * unavoidable with any lock, because each earlier execution was killed by a fault, or its acknowledgement was lost or refused.
+   * How the job came to run twice. `concurrent`: two executions overlapped. `sequential`: none did. `inherent`:
+   * sequential, and unavoidable with any lock, because each earlier execution was killed by a fault, or its
+   * acknowledgement was lost or refused.
    */
   class: "concurrent" | "sequential" | "inherent";
   /** The two executions that the finding shows as evidence. */
@@ -25,8 +26,8 @@ export interface DuplicateJob {
 }
 
 /**
- * Finds the jobs whose side effect happened more than once. In the no-lock baseline, they prove that the injected faults can cause
- * duplicates.
+ * Finds the jobs whose side effect happened more than once. In the no-lock baseline, they prove that the injected
+ * faults can cause duplicates.
  */
 export const findDuplicateJobs = memoizePerObject((index: RoundIndex): readonly DuplicateJob[] =>
   [...effectsByJob(index)].flatMap(([job, effects]) => (effects.length > 1 ? [classify(index, job, effects)] : [])),
@@ -40,7 +41,10 @@ function classify(index: RoundIndex, job: string, effects: readonly ExecutionEff
   return { index, job, effects, class: blamed ? "sequential" : "inherent", pair: blamed ?? pairs[0]! };
 }
 
-/** Finds the first two executions whose work or lock holds overlapped. A job has few executions, so all pairs are compared. */
+/**
+ * Finds the first two executions whose work or lock holds overlapped. A job has few executions, so all pairs are
+ * compared.
+ */
 function overlappingPair(
   index: RoundIndex,
   effects: readonly ExecutionEffect[],
@@ -66,13 +70,16 @@ function releasedNs(index: RoundIndex, { steps }: ExecutionEffect): number {
   return release ? release.atNs - clockErrorNs(index, steps!) : 0;
 }
 
-/** The event that makes a second execution unavoidable under any lock: a planned kill, or an unknown or refused acknowledgement. */
+/**
+ * The event that makes a second execution unavoidable under any lock: a planned kill, or an unknown or refused
+ * acknowledgement.
+ */
 export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): HistoryEvent | undefined {
   if (!steps || steps.acks.some(({ end }) => end?.phase === "ok")) return undefined;
   const unknown = steps.acks.find(({ end }) => end?.phase === "info" && end.outcome === "unknown");
   if (unknown) return unknown.end;
-  // If the queue rejected the acknowledgement (`gone`), it redelivers the job. The duplicate is then not the lock's fault, unless
-  // the queue's own lock is under test.
+  // If the queue rejected the acknowledgement (`gone`), it redelivers the job. The duplicate is then not the lock's
+  // fault, unless the queue's own lock is under test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && readLockCapabilities(index).decides) return gone.end;
   const incarnation = findWorkerIncarnation(index, steps);

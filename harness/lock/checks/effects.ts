@@ -9,20 +9,22 @@ export interface ExecutionEffect {
   /** The steps that the worker recorded. Absent if the worker's journal was lost. */
   steps: JobExecution | undefined;
   /**
-   * The event that proves the side effect happened: its entry in the shared effect log, or else the confirmation that the worker
-   * received.
+   * The event that proves the side effect happened: its entry in the shared effect log, or else the confirmation that
+   * the worker received.
    */
   proof: HistoryEvent;
   /** When the worker sent the effect. */
   atNs: number;
-  /** The period in which the job was certainly running: from the grant, or the delivery, until its last effect returned. */
+  /**
+   * The period in which the job was certainly running: from the grant, or the delivery, until its last effect returned.
+   */
   startNs: number;
   endNs: number;
 }
 
 /**
- * Lists each job's side effects in the order in which they were sent. They come from the shared effect log, and from the
- * confirmations that workers recorded, because the log may be incomplete after an interrupted round.
+ * Lists each job's side effects in the order in which they were sent. They come from the shared effect log, and from
+ * the confirmations that workers recorded, because the log may be incomplete after an interrupted round.
  */
 export const effectsByJob = memoizePerObject(
   (index: RoundIndex): ReadonlyMap<string, readonly ExecutionEffect[]> => readEffects(index),
@@ -77,8 +79,8 @@ function describe(
 }
 
 /**
- * Lists the documents that received different values. Repeating an idempotent job produces none, because it always writes the same
- * value.
+ * Lists the documents that received different values. Repeating an idempotent job produces none, because it always
+ * writes the same value.
  */
 export function findConflictingDocuments(index: RoundIndex): string[] {
   const writes = index.witness.flatMap(({ outcome, detail }) =>

@@ -8,14 +8,20 @@ import type { Anomaly } from "./checker.ts";
 import { listCommandsHitByFault } from "./fault-hits.ts";
 import type { LockRound } from "./round.ts";
 
-/** The most Redis commands that a timeline shows besides its annotated events. A violation gets more, to show every write. */
+/**
+ * The most Redis commands that a timeline shows besides its annotated events. A violation gets more, to show every
+ * write.
+ */
 const MAX_COMMANDS = { violation: 48, other: 8 };
 const MAX_FAULT_EVENTS = 4;
 const MAX_EXPIRIES = 3;
 /** A fault hits a command on its way, up to this long before Redis runs it. */
 const TRANSIT_NS = 2e6;
 
-/** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults and the keys' expiries, in time order. */
+/**
+ * Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults and the keys'
+ * expiries, in time order.
+ */
 export function buildFindingTimeline(
   round: LockRound,
   { tag, atNs, notes, executions, kind }: Anomaly & { kind?: string },
@@ -47,7 +53,8 @@ export function buildFindingTimeline(
     .slice(0, kind === "violation" ? MAX_EXPIRIES : 0);
   const sentSpan = { ...span, startNs: span.startNs - TRANSIT_NS };
   const faults = kind === "violation" ? faultEventsIn(round, sentSpan, workers).slice(-MAX_FAULT_EVENTS) : [];
-  // Order Redis commands by when the server ran them. Their recorded time is when the trace was read, which may be after the reply.
+  // Order Redis commands by when the server ran them. Their recorded time is when the trace was read, which may be
+  // after the reply.
   const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
   return [...new Set([...commands, ...noted.keys(), ...expiries, ...faults])]
     .map((event) => {
@@ -84,7 +91,10 @@ export function stderrOf({ index, capabilities }: LockRound, { executions, atNs 
   return {};
 }
 
-/** Keeps only the first of the commands that a polling worker repeats with the same result. Every write stays, and the read before it. */
+/**
+ * Keeps only the first of the commands that a polling worker repeats with the same result. Every write stays, and the
+ * read before it.
+ */
 function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): CommandEvent[] {
   const replies = commands.map((event) => (event as HistoryEvent).detail?.reply ?? replayedReply(round, event));
   const isRefused = (at: number): boolean => replies[at] === "nil" || replies[at] === "0";
@@ -105,8 +115,8 @@ function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): Co
 }
 
 /**
- * Lists the fault events for a finding's timeline: each of these workers' commands that a fault hit, and the start and end of other
- * faults that affected them.
+ * Lists the fault events for a finding's timeline: each of these workers' commands that a fault hit, and the start and
+ * end of other faults that affected them.
  */
 export function faultEventsIn(round: LockRound, span: TimeSpan, workers: readonly number[]): HistoryEvent[] {
   return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]

@@ -98,8 +98,8 @@ export const mutualExclusionChecker: LockPropertyChecker = {
       followsFrom: ["exclusion: broken assumption"],
       onlyInRounds: true,
     },
-    // No check reports this kind of finding any more. It stays defined, because older stored results and generated regression tests
-    // name it.
+    // No check reports this kind of finding any more. It stays defined, because older stored results and generated
+    // regression tests name it.
     "linearizability: granted while held": {
       title: "The lock was granted while another worker held it",
       why: "The other holder's lease could not have ended yet.",
@@ -228,7 +228,10 @@ function whoHeld({ earlier, holders, startNs, endNs }: LockHolderOverlap): strin
   return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${formatNanoseconds(endNs - startNs)}`;
 }
 
-/** Explains two simultaneous lock holders by the expiry of one holder's lease. This takes precedence over any server or clock fault. */
+/**
+ * Explains two simultaneous lock holders by the expiry of one holder's lease. This takes precedence over any server or
+ * clock fault.
+ */
 function endedLease(round: LockRound, { earlier, later, startNs }: LockHolderOverlap): OverlapExplanation | undefined {
   const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
@@ -241,8 +244,8 @@ function endedLease(round: LockRound, { earlier, later, startNs }: LockHolderOve
       ? `${who} got the lock after its lease had ended`
       : `${who}'s lease expires ${formatNanoseconds(leftNs)} after this event`;
   const tag = "exclusion: expired hold";
-  // Two holders after a lease has expired are normally unavoidable. It is still a violation if a quorum lock's acquire returned a
-  // lease that had already expired.
+  // Two holders after a lease has expired are normally unavoidable. It is still a violation if a quorum lock's acquire
+  // returned a lease that had already expired.
   const limit = findGrantAfterExpiry(round, hold)?.isViolation ? undefined : "outlived lease";
   const promised: AnnotatedEvent = [
     hold.acquire.end,
@@ -266,8 +269,8 @@ function endedLease(round: LockRound, { earlier, later, startNs }: LockHolderOve
 }
 
 /**
- * The lease that a holder could rely on at this time. A self-renewing lock's lease lasts until it reports a loss, or a fault
- * prevents that.
+ * The lease that a holder could rely on at this time. A self-renewing lock's lease lasts until it reports a loss, or a
+ * fault prevents that.
  */
 function leaseAt(round: LockRound, hold: LockHold, atNs: number): PromisedLease {
   if (round.renewal !== "auto") return round.promiseOf(hold, atNs);
@@ -290,14 +293,15 @@ function renewalStoppedBy(round: LockRound, hold: LockHold, atNs: number): Fault
   if (signalsLostLock(round, hold)) return undefined;
   const key = round.decidingKeyOf(hold);
   if (key && key.end?.how !== "expired" && key.end?.how !== "unknown") return undefined;
-  // A fault that ended with most of the lease left does not explain a missed renewal, because the lock had time to retry. Nor does a
-  // single error reply.
+  // A fault that ended with most of the lease left does not explain a missed renewal, because the lock had time to
+  // retry. Nor does a single error reply.
   const leavesTime = ({ effects, endNs }: FaultWindow) =>
     key?.end?.how === "expired" &&
     !effects.link &&
     effects.server !== "gone" &&
     key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
-  // Blame the fault for a failed renewal if the lock kept its usual renewal interval, even if the next attempt came too late.
+  // Blame the fault for a failed renewal if the lock kept its usual renewal interval, even if the next attempt came too
+  // late.
   const failed = findFailedRenewal(round, hold);
   if (failed && !failed.hasStopped) return failed.fault;
   const sinceNs = key
@@ -309,8 +313,8 @@ function renewalStoppedBy(round: LockRound, hold: LockHold, atNs: number): Fault
 }
 
 /**
- * Explains an overlap by a fault that removed the first holder's key. With several servers, the fault must have hit one that stored
- * that key, and that the second holder needed for its majority.
+ * Explains an overlap by a fault that removed the first holder's key. With several servers, the fault must have hit one
+ * that stored that key, and that the second holder needed for its majority.
  */
 function lostKey(round: LockRound, { earlier, later }: LockHolderOverlap): OverlapExplanation | undefined {
   const askedNs = Math.min(
@@ -340,7 +344,10 @@ function lostKey(round: LockRound, { earlier, later }: LockHolderOverlap): Overl
   return { tag: "exclusion: broken assumption", limit: "lost writes", reason, notes: [[fault.event, fault.name]] };
 }
 
-/** How long a self-renewing lock's holder waited for a CPU. Undefined unless that wait explains why the holder's key expired. */
+/**
+ * How long a self-renewing lock's holder waited for a CPU. Undefined unless that wait explains why the holder's key
+ * expired.
+ */
 function starvedMs(round: LockRound, { earlier, startNs }: LockHolderOverlap): number | undefined {
   const key = round.decidingKeyOf(earlier);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || round.capabilities.isSimulated) return undefined;
@@ -403,11 +410,11 @@ function lateEffect(round: LockRound, hold: LockHold, effect: HistoryEvent): Ano
   }
   if (round.renewal === "auto") return undefined;
   const { endNs, from, basis } = round.promiseOf(hold, atNs);
-  // The write is not late if the lease was still running. The same goes for a lease that seems to end before acquire was called,
-  // which only a clock jump can cause.
+  // The write is not late if the lease was still running. The same goes for a lease that seems to end before acquire
+  // was called, which only a clock jump can cause.
   if (endNs > atNs || endNs < (acquire.invoke?.atNs ?? 0)) return undefined;
-  // Before reporting a write as late, check whether the Redis key still existed. It may outlive the requested TTL, and a lock that
-  // chooses its own TTL may have renewed it unobserved.
+  // Before reporting a write as late, check whether the Redis key still existed. It may outlive the requested TTL, and
+  // a lock that chooses its own TTL may have renewed it unobserved.
   const key = round.decidingKeyOf(hold);
   const { choosesTtl, tellsLoss } = round.capabilities;
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.

@@ -14,8 +14,8 @@ export interface FailedRenewal {
 }
 
 /**
- * A lock counts as having stopped renewing only after this multiple of its usual renewal interval, because timers can be late or
- * jittered.
+ * A lock counts as having stopped renewing only after this multiple of its usual renewal interval, because timers can
+ * be late or jittered.
  */
 const LATEST_INTERVALS = 1.25;
 

@@ -3,8 +3,8 @@ import { memoizePerObject } from "../../core/collections.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 
 /**
- * Creates a history event for each Redis command that a fault hit. Commands that the proxy answered or dropped never reach Redis, so
- * its trace lacks them.
+ * Creates a history event for each Redis command that a fault hit. Commands that the proxy answered or dropped never
+ * reach Redis, so its trace lacks them.
  */
 export const listCommandsHitByFault = memoizePerObject(
   ({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {

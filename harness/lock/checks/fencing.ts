@@ -192,17 +192,24 @@ const countsByWorker = memoizePerObject(({ trace }: LockRound) =>
   ),
 );
 
-/** Fencing tokens from this size on are assumed to come from a counter that starts at the current time, which may safely expire. */
+/**
+ * Fencing tokens from this size on are assumed to come from a counter that starts at the current time, which may safely
+ * expire.
+ */
 const LARGEST_COUNT = 1e9;
 
-/** Detects a fencing counter with a TTL. If every key that the first acquire incremented gets a TTL, the counter must be among them. */
+/**
+ * Detects a fencing counter with a TTL. If every key that the first acquire incremented gets a TTL, the counter must be
+ * among them.
+ */
 function expiringCounter(round: LockRound, [first]: readonly FencedHold[]): Anomaly[] {
   const counts = first && first.fence < LARGEST_COUNT ? countsOf(round, first.hold) : [];
   const expiries = counts.map((count) => {
     const all = round.trace
       .filter(isCommandEvent)
       .filter(({ detail }) => detail.physicalKey === count.detail.physicalKey && keyChangeOf(detail).kind === "expire");
-    // Check the counter's TTL at the grant too. A release may remove that TTL, but a holder that crashes never releases.
+    // Check the counter's TTL at the grant too. A release may remove that TTL, but a holder that crashes never
+    // releases.
     const atGrant = all.findLast((event) => round.timeOf(event) <= first!.hold.startNs + round.errorNs);
     return [atGrant, all.at(-1)].find(
       (event) => event && event.detail.command !== "PERSIST" && event.detail.client !== "fault",
@@ -221,7 +228,10 @@ function expiringCounter(round: LockRound, [first]: readonly FencedHold[]): Anom
   return [{ ...found, executions: fencedHolds(round).map(({ hold }) => hold.execution) }];
 }
 
-/** Detects a write that was fenced off during a valid lease or, with `--fencing off`, an accepted write with a stale token. */
+/**
+ * Detects a write that was fenced off during a valid lease or, with `--fencing off`, an accepted write with a stale
+ * token.
+ */
 function judgeWrite(round: LockRound, one: FencedHold, holds: readonly FencedHold[]): Anomaly | undefined {
   const { hold, fence } = one;
   const { invoke: write, end } = hold.execution.effects.at(-1) ?? {};
@@ -266,12 +276,13 @@ function judgeWrite(round: LockRound, one: FencedHold, holds: readonly FencedHol
 const CLOCKS_APART_MS = 500;
 
 /**
- * True if each fencing token equals its worker's wall clock during the acquire, in s, ms or µs. False if a single clock explains all
- * tokens, because that clock could be Redis's.
+ * True if each fencing token equals its worker's wall clock during the acquire, in s, ms or µs. False if a single clock
+ * explains all tokens, because that clock could be Redis's.
  */
 function areFromClocks(holds: readonly (LockHold & { fence: number })[]): boolean {
   return [1_000, 1, 0.001].some((unitMs) => {
-    // Assuming that each token is a timestamp taken during its acquire, bound the offset between its clock and the run's clock.
+    // Assuming that each token is a timestamp taken during its acquire, bound the offset between its clock and the
+    // run's clock.
     const ranges = holds.map(({ fence, acquire: { end, invoke = end } }) => ({
       leastMs: fence * unitMs - end.atNs / 1e6,
       mostMs: (fence + 1) * unitMs - invoke.atNs / 1e6,

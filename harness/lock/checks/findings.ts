@@ -7,7 +7,10 @@ import { buildFindingTimeline, stderrOf } from "./evidence.ts";
 import { mayFollowGrant } from "./grants-without-ok.ts";
 import { lockCallTimeLimitNs } from "./hang.ts";
 
-/** Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the violations. */
+/**
+ * Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the
+ * violations.
+ */
 export function groupAnomaliesIntoFindings(
   cases: readonly ClassifiedAnomaly[],
 ): Record<"findings" | "warnings" | "limits", Finding[]> {
@@ -58,15 +61,23 @@ function toFinding(shown: ClassifiedAnomaly, count: number, cases: readonly Clas
 
 interface CausalLink {
   reason: ClassifiedAnomaly;
-  /** True if the cause came first and shares a job execution with its consequence. Sharing only the lock is not proof. */
+  /**
+   * True if the cause came first and shares a job execution with its consequence. Sharing only the lock is not proof.
+   */
   isProven: boolean;
 }
 
-/** True if a leftover Redis key disappeared too early to have blocked a lock call at `laterNs`: by more than the call's time limit. */
+/**
+ * True if a leftover Redis key disappeared too early to have blocked a lock call at `laterNs`: by more than the call's
+ * time limit.
+ */
 const isLongGone = ({ kind, atNs, blockedNs, round }: ClassifiedAnomaly, laterNs: number): boolean =>
   kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > lockCallTimeLimitNs(round);
 
-/** Finds an earlier event that explains whatever goes wrong in a job afterwards: its client's defect, or a grant without an OK. */
+/**
+ * Finds an earlier event that explains whatever goes wrong in a job afterwards: its client's defect, or a grant without
+ * an OK.
+ */
 function findFirstWrongEvent(
   found: ClassifiedAnomaly,
   cases: readonly ClassifiedAnomaly[],
@@ -83,7 +94,10 @@ function findFirstWrongEvent(
   return findEarlier([CLIENT_DEFECT_TAG]) ?? (mayFollowGrant(found) ? findEarlier(KEYLESS_GRANT_TAGS) : undefined);
 }
 
-/** Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one applies. */
+/**
+ * Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one
+ * applies.
+ */
 export function findCausalLink(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): CausalLink | undefined {
   const { round, text, executions, atNs } = found;
   const first = findFirstWrongEvent(found, cases);
@@ -110,8 +124,8 @@ export function findCausalLink(found: ClassifiedAnomaly, cases: readonly Classif
 }
 
 /**
- * Finds an anomaly's cause and fix. A finding class with a `fix` is a root cause. Any other needs a diagnosis from the anomaly
- * itself or from its chain of causes.
+ * Finds an anomaly's cause and fix. A finding class with a `fix` is a root cause. Any other needs a diagnosis from the
+ * anomaly itself or from its chain of causes.
  */
 function diagnosisOf(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): Diagnosis | undefined {
   const { why, fix } = found.text;

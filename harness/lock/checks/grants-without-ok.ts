@@ -1,5 +1,6 @@
-// A lock that fails open makes one mistake: it grants the lock without an OK from Redis. Two holders, a duplicate job, and a key that
-// nobody renews or releases all follow from that event. This file finds the event, so that its consequences count as one defect.
+// A lock that fails open makes one mistake: it grants the lock without an OK from Redis. Two holders, a duplicate job,
+// and a key that nobody renews or releases all follow from that event. This file finds the event, so that its
+// consequences count as one defect.
 
 import type { FaultEffects } from "../../contracts/fault.ts";
 import type { FaultWindow, TimeSpan } from "../../history/fault-windows.ts";
@@ -15,7 +16,10 @@ const TAG = "validity: no OK";
 /** A command reaches the server at most this long after the proxy has seen it. */
 const SAME_COMMAND_NS = 1e6;
 
-/** These checks detect a second mistake, such as deleting another holder's key, even if the same job was granted without an OK. */
+/**
+ * These checks detect a second mistake, such as deleting another holder's key, even if the same job was granted without
+ * an OK.
+ */
 const INDEPENDENT_CHECKS = /^(ownership|hang|hygiene):/;
 
 export const makesRedisUnavailable = ({ server, link, holdsReplies }: FaultEffects): boolean =>
@@ -25,8 +29,9 @@ export const mayFollowGrant = ({ tag }: ClassifiedAnomaly): boolean =>
   !KEYLESS_GRANT_TAGS.includes(tag) && !INDEPENDENT_CHECKS.test(tag);
 
 /**
- * Lists the grants without an OK that preceded a violation, and that the check for valid grants has not reported. That check needs
- * proof that the key was absent. These grants only explain a violation, so they are warnings, and never change a verdict.
+ * Lists the grants without an OK that preceded a violation, and that the check for valid grants has not reported. That
+ * check needs proof that the key was absent. These grants only explain a violation, so they are warnings, and never
+ * change a verdict.
  */
 export function listUnreportedGrants(cases: readonly ClassifiedAnomaly[]): ClassifiedAnomaly[] {
   const violations = cases.filter((one) => one.kind === "violation" && mayFollowGrant(one));
@@ -46,12 +51,16 @@ const acquireSpanOf = ({ acquire, startNs }: LockHold): TimeSpan => ({
   endNs: startNs,
 });
 
-/** True if Redis had failed, and the worker took the lock although no majority of the servers can have confirmed a key for it. */
+/**
+ * True if Redis had failed, and the worker took the lock although no majority of the servers can have confirmed a key
+ * for it.
+ */
 function lacksOk(round: LockRound, hold: LockHold): boolean {
   const { key, execution, errorNs } = hold;
   const { decides, usesRedis, isSimulated } = round.capabilities;
   const asking = acquireSpanOf(hold);
-  // A missing key is evidence only if the trace tracks the lock's keys. A simulated Redis may also have refused all writes.
+  // A missing key is evidence only if the trace tracks the lock's keys. A simulated Redis may also have refused all
+  // writes.
   const areKeysKnown = round.isFollowed || (isSimulated === true && round.plan.trace === true);
   const outage = findOutage(round, hold);
   if (!decides || !usesRedis || !areKeysKnown || !outage) return false;
@@ -70,15 +79,19 @@ function lacksOk(round: LockRound, hold: LockHold): boolean {
   return new Set(confirmed.map(({ node }) => node)).size < round.quorum && !round.isUnknown(key, asking);
 }
 
-/** When the worker last received a reply before its grant. Only a simulation records that, so it defaults to the grant's time. */
+/**
+ * When the worker last received a reply before its grant. Only a simulation records that, so it defaults to the grant's
+ * time.
+ */
 const lastReplyNs = ({ startNs, acquire }: LockHold): number => startNs - Number(acquire.end.detail?.silentForNs ?? 0);
 
 const pausesWorker = ({ effects }: FaultWindow): boolean =>
   effects.worker === "stopped" || effects.worker === "blocked";
 
 /**
- * Finds the fault that kept Redis's answer from an acquire. If the acquire got no reply at all, that includes an earlier fault, after
- * which the client waits to reconnect, and a worker pause, after which a timeout expires before the reply is read.
+ * Finds the fault that kept Redis's answer from an acquire. If the acquire got no reply at all, that includes an
+ * earlier fault, after which the client waits to reconnect, and a worker pause, after which a timeout expires before
+ * the reply is read.
  */
 function findOutage(round: LockRound, hold: LockHold): FaultWindow | undefined {
   const { startNs, endNs } = acquireSpanOf(hold);
@@ -113,7 +126,10 @@ function describeGrant(round: LockRound, hold: LockHold): ClassifiedAnomaly {
   };
 }
 
-/** True if a worker pause overlapped a job's acquire. The client's timeout may then have expired, as if Redis had not answered. */
+/**
+ * True if a worker pause overlapped a job's acquire. The client's timeout may then have expired, as if Redis had not
+ * answered.
+ */
 export const wasPausedInAcquire = ({ round, executions }: ClassifiedAnomaly): boolean =>
   round.holds
     .filter(({ execution }) => execution === executions[0])

@@ -8,13 +8,16 @@ import { classifyJobOutcomes } from "./job-fates.ts";
 import type { LockRound } from "./round.ts";
 
 /**
- * True if a worker needed a lock that another held, and so must get it eventually. A duplicate delivery is refused too, but needs no
- * grant.
+ * True if a worker needed a lock that another held, and so must get it eventually. A duplicate delivery is refused too,
+ * but needs no grant.
  */
 export const requiresLockHandover = (round: LockRound): boolean =>
   hasRivalLoops(round.plan) || classifyJobOutcomes(round).waiting.size > 0;
 
-/** Counts the contended grants: the worker either waited for the previous holder, or requested a key that had been refused before. */
+/**
+ * Counts the contended grants: the worker either waited for the previous holder, or requested a key that had been
+ * refused before.
+ */
 export function countLockHandovers(round: LockRound): number {
   const firstRefusalNs = new Map<string, number>();
   for (const { key = "", acquires } of round.index.executions.values()) {
@@ -33,14 +36,14 @@ export function countLockHandovers(round: LockRound): number {
 }
 
 /**
- * A free key is reported as stuck only after this many refused acquires, spread over this fraction of the round. A release still in
- * flight at the end causes fewer.
+ * A free key is reported as stuck only after this many refused acquires, spread over this fraction of the round. A
+ * release still in flight at the end causes fewer.
  */
 const STARVATION_THRESHOLD = { refusals: 10, shareOfRound: 0.1 };
 
 /**
- * With `--rate max`, describes keys that were refused until the round ended, each of which makes progress UNKNOWN. That mode has no
- * jobs to remain unfinished, and its rounds may be too short to prove a violation.
+ * With `--rate max`, describes keys that were refused until the round ended, each of which makes progress UNKNOWN. That
+ * mode has no jobs to remain unfinished, and its rounds may be too short to prove a violation.
  */
 export function describeStarvedKeys(round: LockRound): string[] {
   const { plan, index, holds } = round;

@@ -16,8 +16,8 @@ export const lockCallTimeLimitNs = (round: LockRound): number =>
   (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
 
 /**
- * Detects a lock call that exceeded its time limit. Time does not count while another worker may hold the key, or a fault pauses the
- * process.
+ * Detects a lock call that exceeded its time limit. Time does not count while another worker may hold the key, or a
+ * fault pauses the process.
  */
 export function detectHang(
   round: LockRound,
@@ -42,8 +42,8 @@ export function detectHang(
     totalOverlapNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
   if (countedNs <= budgetNs) return undefined;
   const faults = round.faultsDuring(pending, execution.worker);
-  // Blame a slow lock call on a fault only if the call would otherwise have met its time limit. Injected error replies add no delay,
-  // so they do not count.
+  // Blame a slow lock call on a fault only if the call would otherwise have met its time limit. Injected error replies
+  // add no delay, so they do not count.
   const delaying = faults.filter((one) => holdsCommands(one) && one.params.error === undefined);
   const fault = countedNs - totalOverlapNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);
@@ -103,7 +103,10 @@ export function detectHang(
   };
 }
 
-/** Finds the expiry or deletion of the previous holder's key during an acquire, if the waiter then stayed silent for its time limit. */
+/**
+ * Finds the expiry or deletion of the previous holder's key during an acquire, if the waiter then stayed silent for its
+ * time limit.
+ */
 function findMissedKeyEnd(round: LockRound, execution: JobExecution, pending: TimeSpan): KeyLifetime["end"] {
   const holds = round
     .holdsNamed(execution.key ?? "")
@@ -123,7 +126,9 @@ const TIMEOUT_ADVICE = "Give each Redis command and the whole call a timeout, an
 /** A command that is sent this long before a fault may still be unanswered when the fault begins. */
 const IN_FLIGHT_NS = 20e6;
 
-/** Finds a Redis or network fault at the time of a call's last command, or at the call's start if no command arrived. */
+/**
+ * Finds a Redis or network fault at the time of a call's last command, or at the call's start if no command arrived.
+ */
 function findFaultBeforeSilence(round: LockRound, execution: JobExecution, pending: TimeSpan): FaultWindow | undefined {
   const last = listRequests(round, execution, pending).at(-1);
   const sentNs = last ? round.timeOf(last) : pending.startNs;
@@ -140,8 +145,8 @@ const isSilentSinceFault = (round: LockRound, execution: JobExecution, pending: 
     .some(({ effects }) => effects.server === "gone" || effects.link === "interrupted");
 
 /**
- * A renewal or release that sends this many commands is diagnosed as a retry loop. It normally needs fewer, even if it must load a
- * script.
+ * A renewal or release that sends this many commands is diagnosed as a retry loop. It normally needs fewer, even if it
+ * must load a script.
  */
 const MANY_REQUESTS = 6;
 
@@ -157,9 +162,9 @@ const listRequests = (round: LockRound, execution: JobExecution, during: TimeSpa
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
 
 /**
- * Counts the short faults that a search or a trial injected near one call. Their delays add up, and their number depends on the
- * seed, so each extends the call's time limit. Returns 0 if the user chose the faults, if the lock declares a limit, or if one fault
- * alone outlasts the limit.
+ * Counts the short faults that a search or a trial injected near one call. Their delays add up, and their number
+ * depends on the seed, so each extends the call's time limit. Returns 0 if the user chose the faults, if the lock
+ * declares a limit, or if one fault alone outlasts the limit.
  */
 function countShortFaults(round: LockRound, execution: JobExecution, pending: TimeSpan, budgetNs: number): number {
   if (!round.plan.excusesLimits || round.capabilities.budgetMs !== undefined) return 0;

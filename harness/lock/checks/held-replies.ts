@@ -8,8 +8,8 @@ const MAX_SHARE_OF_TTL = 0.3;
 const FORWARDING_NS = 20e6;
 
 /**
- * Whether a fault only changed the order of events, as a thread switch can: it held replies briefly, and each affected call simply
- * waited for its reply. Such a hold excuses no mistake, and a defect that it exposes needs no fault.
+ * Whether a fault only changed the order of events, as a thread switch can: it held replies briefly, and each affected
+ * call simply waited for its reply. Such a hold excuses no mistake, and a defect that it exposes needs no fault.
  */
 export function onlyReordered(round: LockRound, fault: FaultWindow): boolean {
   const { effects, startNs, endNs, healed } = fault;

@@ -11,9 +11,9 @@ import {
 } from "../../history/round-index.ts";
 
 /**
- * The time in which a worker believes that it has the lock, for one execution of a job. It starts when acquire returns, and
- * ends when release is called or the lock reports a loss. The time on the network lies outside. So two holds that overlap
- * prove that two workers had the lock at once.
+ * The time in which a worker believes that it has the lock, for one execution of a job. It starts when acquire returns,
+ * and ends when release is called or the lock reports a loss. The time on the network lies outside. So two holds that
+ * overlap prove that two workers had the lock at once.
  */
 export interface LockHold {
   key: string;
@@ -23,7 +23,9 @@ export interface LockHold {
   endNs: number;
   /** The maximum clock error of `startNs` and `endNs`. 0 for a worker on this machine. */
   errorNs: number;
-  /** What ended the hold. `gave up`: the job ended without a release, because nobody knows whether it was acknowledged. */
+  /**
+   * What ended the hold. `gave up`: the job ended without a release, because nobody knows whether it was acknowledged.
+   */
   endedBy: "release" | "lost" | "gave up" | "planned kill" | "death" | "end of round";
   /** The history event that ended the hold, if any. */
   endEvent?: HistoryEvent;
@@ -56,8 +58,8 @@ function readHolds(index: RoundIndex): LockHold[] {
 }
 
 /**
- * Shrinks a lock-holding period by the worker's clock error at both ends, so that clock error cannot make two holders appear to
- * overlap.
+ * Shrinks a lock-holding period by the worker's clock error at both ends, so that clock error cannot make two holders
+ * appear to overlap.
  */
 export function trimClockError<Some extends Pick<LockHold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
   const { startNs, endNs, errorNs } = hold;
@@ -77,7 +79,8 @@ function endOfHold(
   const incarnation = findWorkerIncarnation(index, execution);
   const reported = reportedEnd(index, execution, granted, nextGrantNs);
   const kill = incarnation && findInjectedKill(index, incarnation);
-  // A kill is timestamped before its signal is sent, and the worker may record events in between. The earlier time ends the hold.
+  // A kill is timestamped before its signal is sent, and the worker may record events in between. The earlier time ends
+  // the hold.
   if (kill && kill.atNs >= granted.atNs && (!reported || kill.atNs < reported.endEvent.atNs)) {
     return { endNs: kill.atNs, endedBy: "planned kill", endEvent: kill.event };
   }
@@ -112,8 +115,8 @@ function reportedEnd(
 }
 
 /**
- * The last time at which a deliberately killed worker was certainly alive: the kill fault's timestamp, which precedes the signal.
- * For a worker that was killed for ignoring a shutdown request, it is the worker's last event.
+ * The last time at which a deliberately killed worker was certainly alive: the kill fault's timestamp, which precedes
+ * the signal. For a worker that was killed for ignoring a shutdown request, it is the worker's last event.
  */
 export function findInjectedKill(
   index: RoundIndex,
@@ -142,7 +145,8 @@ export interface PromisedLease {
 
 /**
  * Computes when a holder's lease ends, as known at `atNs`, for a lock that does not renew itself.
- * - If the lock returned `validUntil`, that time counts. It is converted to the monotonic clock when the call returns, so that later
+ * - If the lock returned `validUntil`, that time counts. It is converted to the monotonic clock when the call returns,
+ *   so that later
  * jumps of the worker's clock do not change it.
  * - Otherwise the lease lasts one TTL from the call of acquire, or of the last successful extend.
  */

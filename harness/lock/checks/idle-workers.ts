@@ -39,7 +39,9 @@ export function findStuckWorkers({ index, plan, allowedWaitNs }: LockRound): Ano
   });
 }
 
-/** How often a worker needs a CPU to take one job: to poll the queue, read the reply, call acquire and record the event. */
+/**
+ * How often a worker needs a CPU to take one job: to poll the queue, read the reply, call acquire and record the event.
+ */
 const STEPS_TO_TAKE_A_JOB = 4;
 
 interface IdleStretch extends TimeSpan {
@@ -82,7 +84,8 @@ function idleStretches(index: RoundIndex, plan: LockPlan): IdleStretch[] {
   for (const change of loadChangesOf(index, plan)) {
     const { atNs } = change;
     if (change.kind === "arrived") {
-      // Do not count a job as waiting if it was already delivered, which can happen before the queue confirms it to the producer.
+      // Do not count a job as waiting if it was already delivered, which can happen before the queue confirms it to the
+      // producer.
       if (taken.has(change.job)) continue;
       if (waiting.size === 0) waitingSinceNs = atNs;
       waiting.add(change.job);
@@ -113,7 +116,8 @@ function loadChangesOf(index: RoundIndex, plan: LockPlan): LoadChange[] {
   for (const { deliver, job, worker, last, acquires, releases } of index.executions.values()) {
     if (!deliver) continue;
     changes.push({ atNs: deliver.atNs, kind: "delivered", worker, job, event: deliver });
-    // A job execution that never finished its last call, or never released its lock, counts as running until the round ends.
+    // A job execution that never finished its last call, or never released its lock, counts as running until the round
+    // ends.
     const isAtWork = releases.length === 0 && acquires.some(({ end }) => end?.phase === "ok");
     if (last.phase !== "invoke" && !isAtWork) changes.push({ atNs: last.atNs, kind: "concluded", worker, event: last });
   }
@@ -136,7 +140,8 @@ interface QueuedJob {
  * until the visibility timeout. The history only shows this if the worker records it. So these jobs are excluded:
  * - a job whose first recorded delivery is not its first one: the first worker ended before it could record it;
  * - a job whose first worker was held up by a fault meanwhile: it may have had the job all the time;
- * - any delivered job on BullMQ, whose Worker fetches up to `concurrency` jobs, one round trip each, before it starts the first.
+ * - any delivered job on BullMQ, whose Worker fetches up to `concurrency` jobs, one round trip each, before it starts
+ *   the first.
  *
  * A job without any recorded delivery may be hidden, too, but only until the visibility timeout.
  */

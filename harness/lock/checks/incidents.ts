@@ -1,5 +1,5 @@
-// Records the root cause and the preceding faults of every violation, so that a bug which the user has accepted as known does not
-// hide another bug with the same symptom.
+// Records the root cause and the preceding faults of every violation, so that a bug which the user has accepted as
+// known does not hide another bug with the same symptom.
 
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -18,12 +18,15 @@ import { findCausalLink } from "./findings.ts";
 import { makesRedisUnavailable, wasPausedInAcquire } from "./grants-without-ok.ts";
 import { onlyReordered } from "./held-replies.ts";
 
-/** How long after a Redis failure a lock may still fail open because of it, for example until its circuit breaker closes. */
+/**
+ * How long after a Redis failure a lock may still fail open because of it, for example until its circuit breaker
+ * closes.
+ */
 export const MAX_RECOVERY_MS = 5 * 60_000;
 
 /**
- * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both are
- * `redis-unavailable`.
+ * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both
+ * are `redis-unavailable`.
  */
 const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> = {
   clock: ({ clock }) => clock,
@@ -35,12 +38,14 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
 };
 
 /**
- * The most violations per class and round to trace to a cause, which takes quadratic time. The earliest are chosen, because they
- * follow the fewest faults.
+ * The most violations per class and round to trace to a cause, which takes quadratic time. The earliest are chosen,
+ * because they follow the fewest faults.
  */
 const MAX_TRACED = 200;
 
-/** Adds to each violated property its incidents: the distinct combinations of symptom, root cause and preceding faults. */
+/**
+ * Adds to each violated property its incidents: the distinct combinations of symptom, root cause and preceding faults.
+ */
 export function attachViolationCauses(rows: readonly Property[], cases: readonly ClassifiedAnomaly[]): Property[] {
   return rows.map((row) => {
     if (row.state !== "violated") return row;
@@ -80,7 +85,10 @@ const followsFromMissingTimeout = (found: ClassifiedAnomaly, cases: readonly Cla
   (STALL_TAGS.includes(found.tag) &&
     cases.some(({ round, kind, lacksTimeout }) => round === found.round && kind === "violation" && lacksTimeout));
 
-/** The time from the end of the last Redis failure to the start of a violation's acquire. Zero if there was no such failure. */
+/**
+ * The time from the end of the last Redis failure to the start of a violation's acquire. Zero if there was no such
+ * failure.
+ */
 function measureTimeSinceOutageNs({ round, atNs, executions }: ClassifiedAnomaly): number {
   const endsNs = faultWindows(round.index).flatMap(({ effects, startNs, endNs }) =>
     startNs <= atNs && makesRedisUnavailable(effects) ? endNs : [],
@@ -95,15 +103,18 @@ function findRootCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnoma
 }
 
 /**
- * True for two holders without a known cause, if one of them had no key of its own. That does not prove a cause, because a lock may
- * keep its key for the next job. But known findings record such an overlap as a grant without a key.
+ * True for two holders without a known cause, if one of them had no key of its own. That does not prove a cause,
+ * because a lock may keep its key for the next job. But known findings record such an overlap as a grant without a key.
  */
 const hasHolderWithoutKey = ({ round, tag, executions }: ClassifiedAnomaly): boolean =>
   ["exclusion: broken promise", ...OVERLAP_SYMPTOM_TAGS].includes(tag) &&
   (round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0)) &&
   round.holds.some((hold) => executions.includes(hold.execution) && round.keysOf(hold).length < round.quorum);
 
-/** Lists the kinds of fault that began before the affected jobs ended. Healed faults are included, because harm can show much later. */
+/**
+ * Lists the kinds of fault that began before the affected jobs ended. Healed faults are included, because harm can show
+ * much later.
+ */
 function listFaultKinds({ round, atNs, executions }: ClassifiedAnomaly): string[] {
   const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
   const begun = faultWindows(round.index).filter((fault) => fault.startNs <= endNs && !onlyReordered(round, fault));

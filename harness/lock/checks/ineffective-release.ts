@@ -8,7 +8,10 @@ import { formatCommand, observation, provenCause } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
-/** The event with which a holder's job failed. That includes a skipped stale delivery, whose lock is also released with an error. */
+/**
+ * The event with which a holder's job failed. That includes a skipped stale delivery, whose lock is also released with
+ * an error.
+ */
 export const findJobError = ({ execution }: LockHold): HistoryEvent | undefined =>
   execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
 
@@ -21,7 +24,10 @@ export function listReleaseCommands(round: LockRound, { key, execution }: LockHo
     .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker);
 }
 
-/** Finds the same process's previous hold of this lock, if its release freed the key but returned only after this acquire had begun. */
+/**
+ * Finds the same process's previous hold of this lock, if its release freed the key but returned only after this
+ * acquire had begun.
+ */
 function findUnfinishedRelease(round: LockRound, hold: LockHold): LockHold | undefined {
   const askedNs = hold.acquire.invoke?.atNs ?? hold.startNs;
   return round

@@ -27,7 +27,10 @@ interface JobFates {
    * might have been executed in a longer round.
    */
   waiting: ReadonlyMap<string, number>;
-  /** Jobs that got no answer from the lock, or no further try, because the workers were busy with other jobs until the end of the round. */
+  /**
+   * Jobs that got no answer from the lock, or no further try, because the workers were busy with other jobs until the
+   * end of the round.
+   */
   queued: ReadonlySet<string>;
 }
 
@@ -64,7 +67,10 @@ export const classifyJobOutcomes = memoizePerObject((round: LockRound): JobFates
   };
 });
 
-/** True if nobody ever got the lock, and the acquires threw even before any fault. Then no job can have waited for a holder. */
+/**
+ * True if nobody ever got the lock, and the acquires threw even before any fault. Then no job can have waited for a
+ * holder.
+ */
 function neverWorked(index: RoundIndex): boolean {
   if (listLockHolds(index).length > 0) return false;
   const firstFaultNs = Math.min(
@@ -73,7 +79,8 @@ function neverWorked(index: RoundIndex): boolean {
       .map(({ startNs }) => startNs),
   );
   const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
-  // Require all early acquires to have failed before the first fault, because an acquire that a fault hit may have taken the key.
+  // Require all early acquires to have failed before the first fault, because an acquire that a fault hit may have
+  // taken the key.
   const early = calls.filter(({ invoke }) => invoke && invoke.atNs < firstFaultNs);
   return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }
@@ -133,7 +140,10 @@ interface AcquireAttempt {
   execution: JobExecution;
 }
 
-/** The jobs whose last try was refused, or still waited, while another job may have had the key, with the time of that try. */
+/**
+ * The jobs whose last try was refused, or still waited, while another job may have had the key, with the time of that
+ * try.
+ */
 function findLockedOutJobs(round: LockRound): Map<string, number> {
   const { index } = round;
   const { tellsLoss } = round.capabilities;
@@ -144,7 +154,8 @@ function findLockedOutJobs(round: LockRound): Map<string, number> {
     const last = acquires.at(-1);
     if (job === undefined || key === undefined || !last?.invoke) continue;
     const { atNs } = last.invoke;
-    // Treat a job as still waiting if it got the lock only after the round had timed out, because it had no time left to run.
+    // Treat a job as still waiting if it got the lock only after the round had timed out, because it had no time left
+    // to run.
     const wasWaiting = !last.end || (isGranted(last) && last.end.atNs > endOfDrainNs);
     // For a wrapper such as `withLock`, count an error as a refusal too, because it may throw when the lock is taken.
     const refused = wasWaiting || (tellsLoss ? isRefusedAsHeld(last) : isUnsuccessfulAcquire(last));
@@ -157,7 +168,8 @@ function findLockedOutJobs(round: LockRound): Map<string, number> {
         execution,
       });
   }
-  // The holder may be an earlier delivery of the same job whose worker died, or a worker that asked slightly later and won the race.
+  // The holder may be an earlier delivery of the same job whose worker died, or a worker that asked slightly later and
+  // won the race.
   const isHeld = ({ key, atNs, endNs, execution }: AcquireAttempt) =>
     lockedPeriodsOf(round)(key).some(
       (taken) => taken.execution !== execution && taken.startNs <= endNs && atNs < taken.endNs,

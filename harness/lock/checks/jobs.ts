@@ -89,7 +89,10 @@ export const jobsChecker: LockPropertyChecker = {
   doubts: describeUnfinishedJobs,
 };
 
-/** Finds the jobs that a lock such as `withLock` called twice. The second call has no side effect, so it is not among the duplicates. */
+/**
+ * Finds the jobs that a lock such as `withLock` called twice. The second call has no side effect, so it is not among
+ * the duplicates.
+ */
 function findRepeatedCalls(round: LockRound): Anomaly[] {
   return round.holds.flatMap(({ execution, acquire }): Anomaly[] => {
     const { invoke, end } = execution.releases[0] ?? {};
@@ -111,8 +114,8 @@ function findRepeatedCalls(round: LockRound): Anomaly[] {
 }
 
 /**
- * Returns why no lock could have kept two executions from running concurrently, or undefined if the lock is at fault. If they never
- * held the lock together, the first must have lost its lease or died.
+ * Returns why no lock could have kept two executions from running concurrently, or undefined if the lock is at fault.
+ * If they never held the lock together, the first must have lost its lease or died.
  */
 function limitOf(round: LockRound, pair: readonly (JobExecution | undefined)[]): Anomaly["limit"] {
   const overlap = findHolderOverlaps(round).find(({ holders }) =>

@@ -1,4 +1,5 @@
-// Detects Redis keys that an acquire wrote without obtaining the lock. The call may have been refused, thrown, or kept waiting.
+// Detects Redis keys that an acquire wrote without obtaining the lock. The call may have been refused, thrown, or kept
+// waiting.
 import type { Diagnosis } from "../../contracts/check.ts";
 import { maxBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -20,8 +21,8 @@ import {
 type Ending = "was refused" | "threw" | "kept waiting";
 
 /**
- * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and otherwise a
- * warning.
+ * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and
+ * otherwise a warning.
  */
 export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const { written, startNs } = entry;
@@ -35,8 +36,8 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
   const isLate = call.endNs + round.errorNs < startNs;
   if (isLate && hasFormerToken(round, entry)) return undefined;
   const isQuorum = round.capabilities.nodes > 1;
-  // A leftover key is a violation only if no fault explains it, since a fault can deliver a command long after its call. A key that
-  // a quorum lock leaves during the call is exempt, because a minority of servers blocks nobody.
+  // A leftover key is a violation only if no fault explains it, since a fault can deliver a command long after its
+  // call. A key that a quorum lock leaves during the call is exempt, because a minority of servers blocks nobody.
   const needsNoFault = isLate
     ? startNs - call.endNs > expiryGraceNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
     : !isQuorum && ranWithoutFaultOrStall(round, call, entry);
@@ -83,13 +84,19 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): An
   };
 }
 
-/** True if the entry has the token of one earlier hold, and not a value that all holds share. No later acquire wrote it then. */
+/**
+ * True if the entry has the token of one earlier hold, and not a value that all holds share. No later acquire wrote it
+ * then.
+ */
 function hasFormerToken(round: LockRound, entry: KeyLifetime): boolean {
   const held = round.entries.filter((one) => round.holderOf(one) && one.written.worker === entry.written.worker);
   return held.length > 1 && held.filter(({ value }) => value === entry.value).length === 1;
 }
 
-/** The acquire calls that may have written or requested a Redis entry: those that its worker had in flight, or else that worker's latest. */
+/**
+ * The acquire calls that may have written or requested a Redis entry: those that its worker had in flight, or else that
+ * worker's latest.
+ */
 function findCalls(round: LockRound, entry: KeyLifetime): AcquireSpan[] {
   const endNs = entry.requestedBy ? round.timeOf(entry.requestedBy) : entry.startNs;
   const since = (startNs: number): AcquireSpan[] =>
@@ -114,7 +121,8 @@ const triesToCleanUp = (round: LockRound, entry: KeyLifetime, call: AcquireSpan)
 function findEnding(round: LockRound, entry: KeyLifetime, calls: readonly AcquireSpan[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
-  // Only definite failures count here, because an "indeterminate" acquire already admits that it may have written the key.
+  // Only definite failures count here, because an "indeterminate" acquire already admits that it may have written the
+  // key.
   if (calls.every(({ execution }) => execution.acquires[0]?.end?.phase === "fail")) {
     const isUsed = holds.some((hold) => overlapsInterval(hold, entry.startNs, entry.endNs));
     if (isUsed || !entry.written.isChecked || entry.end?.by || entry.endNs <= call.endNs) return undefined;
@@ -130,7 +138,10 @@ function findEnding(round: LockRound, entry: KeyLifetime, calls: readonly Acquir
   return isWrittenAgain ? "kept waiting" : undefined;
 }
 
-/** True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its servers. */
+/**
+ * True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its
+ * servers.
+ */
 function isExplainedByFault(round: LockRound, entry: KeyLifetime, call: AcquireSpan, isLate: boolean): boolean {
   const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
   const faults = round.faultsDuring(since, call.execution.worker);

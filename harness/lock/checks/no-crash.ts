@@ -121,7 +121,10 @@ function exits(round: LockRound): Anomaly[] {
 const ENOUGH_SAMPLES = 30;
 const GROWTH_BYTES = 50 * 2 ** 20;
 
-/** Every heap grows between two garbage collections. So the minimum of the last third of the samples is compared with the maximum of the first third. */
+/**
+ * Every heap grows between two garbage collections. So the minimum of the last third of the samples is compared with
+ * the maximum of the first third.
+ */
 function memoryGrowth({ index }: LockRound): Anomaly[] {
   const heapOf = ({ detail }: HistoryEvent) => Number(detail?.heapUsedBytes ?? 0);
   const samples = index.samples.filter((sample) => heapOf(sample) > 0);

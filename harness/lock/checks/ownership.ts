@@ -66,8 +66,8 @@ export const ownershipChecker: LockPropertyChecker = {
 };
 
 /**
- * Whether another holder's key was in Redis throughout a release. A mere overlap does not count, because the next holder often takes a
- * freed key before the release's reply arrives.
+ * Whether another holder's key was in Redis throughout a release. A mere overlap does not count, because the next
+ * holder often takes a freed key before the release's reply arrives.
  */
 function hasContestedRelease(round: LockRound, hold: LockHold): boolean {
   const [{ invoke, end } = {}] = hold.execution.releases;
@@ -116,8 +116,8 @@ function changesOf(round: LockRound, hold: LockHold, entry: KeyLifetime): Anomal
 }
 
 /**
- * Identifies who changed a holder's key: another worker, or another job in the same worker. Undefined if it was the holder, or is
- * unknown.
+ * Identifies who changed a holder's key: another worker, or another job in the same worker. Undefined if it was the
+ * holder, or is unknown.
  */
 function thiefOf(
   round: LockRound,
@@ -142,12 +142,17 @@ function thiefOf(
   return verb === "deleted" && atNs < hold.endNs ? releasing : undefined;
 }
 
-/** True if the change violates ownership: the holder's lease was still valid, and the entry was not shared with other holders. */
+/**
+ * True if the change violates ownership: the holder's lease was still valid, and the entry was not shared with other
+ * holders.
+ */
 function isTheft(round: LockRound, { hold, entry, change, verb }: HeldKeyChange): boolean {
   if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
-  // A semaphore's holders share their key's TTL, and a string key's value too, so changing these does not violate ownership.
+  // A semaphore's holders share their key's TTL, and a string key's value too, so changing these does not violate
+  // ownership.
   if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
-  // A very long TTL is only for garbage collection, with the real lease stored in the value. Any worker may refresh such a TTL.
+  // A very long TTL is only for garbage collection, with the real lease stored in the value. Any worker may refresh
+  // such a TTL.
   const isLease = (change.ttlMs ?? 0) < LONG_LEASE_FACTOR * round.plan.ttlMs || !change.isChecked;
   if (verb === "extended")
     return isLease && entry.type !== "set" && entry === round.entriesOf(hold).find(({ node }) => node === entry.node);
@@ -201,7 +206,10 @@ function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<JobExecution,
   };
 }
 
-/** Finds the read of a non-atomic check-then-write: the sender's previous command on the key, if it was a read outside a script. */
+/**
+ * Finds the read of a non-atomic check-then-write: the sender's previous command on the key, if it was a read outside a
+ * script.
+ */
 function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange): CommandEvent | undefined {
   const own = round
     .commandsOn(hold.key, { startNs: 0, endNs: change.atNs })
@@ -211,8 +219,8 @@ function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange):
         detail.worker === change.worker && detail.node === entry.node && detail.physicalKey === entry.physicalKey,
     );
   const kindOf = ({ detail }: CommandEvent) => keyChangeOf(detail).kind;
-  // Also consider the sender's last command before the other holder took the key, because after a pause, unrelated commands can come
-  // between its read and its write.
+  // Also consider the sender's last command before the other holder took the key, because after a pause, unrelated
+  // commands can come between its read and its write.
   const before = own.filter((event) => event !== change.event && round.timeOf(event) < entry.startNs).at(-1);
   const last = own.filter((event) => event !== change.event).at(-1);
   return [before, last].find((event) => event && kindOf(event) === "read");
@@ -303,14 +311,15 @@ function unguarded({ hold, entry, change, verb }: HeldKeyChange): Anomaly {
 }
 
 /**
- * Finds owner tokens that two holders of one lock shared. Different locks may share a token, as may jobs that one process serializes
- * itself.
+ * Finds owner tokens that two holders of one lock shared. Different locks may share a token, as may jobs that one
+ * process serializes itself.
  */
 function tokensUsedAgain(round: LockRound): Anomaly[] {
   if (!round.capabilities.decides) return [];
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
-    // Check that the value is still the one that acquire wrote, because a release may overwrite the token with a marker.
+    // Check that the value is still the one that acquire wrote, because a release may overwrite the token with a
+    // marker.
     const isToken = ({ type, end, value, written }: KeyLifetime) =>
       type === "string" && end?.by?.isChecked && written.event.detail.args.includes(value);
     const key = round.keysOf(hold).find(isToken);

@@ -10,8 +10,8 @@ function shapeOf({ detail, outcome }: Evidence): string | undefined {
 }
 
 /**
- * Copies source locations from the simulated search to a real run's finding, which records none. A command gets a location if the
- * search found the same defect, and only one line sent such a command.
+ * Copies source locations from the simulated search to a real run's finding, which records none. A command gets a
+ * location if the search found the same defect, and only one line sent such a command.
  */
 export function withSourceLinesFrom(searched: readonly Finding[], finding: Finding): Finding {
   const own = searched.filter(({ arm }) => arm === finding.arm);

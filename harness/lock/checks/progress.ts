@@ -184,11 +184,15 @@ function unsuccessful({ index }: LockRound): FailedAcquire[] {
     .sort((a, b) => a.invoke.atNs - b.invoke.atNs);
 }
 
-/** Finds refusals of a free lock. A single refusal is a warning. Refusals for longer than the allowed wait are a liveness violation. */
+/**
+ * Finds refusals of a free lock. A single refusal is a warning. Refusals for longer than the allowed wait are a
+ * liveness violation.
+ */
 function refusals(round: LockRound): Anomaly[] {
   const { index, capabilities } = round;
   const isQuorum = capabilities.nodes > 1;
-  // Allow a quorum lock one extra TTL: after a split vote, in which no worker wins a majority, the keys may stay until they expire.
+  // Allow a quorum lock one extra TTL: after a split vote, in which no worker wins a majority, the keys may stay until
+  // they expire.
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...Map.groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
     const freeSince = findFreeSince(attempts, lockedPeriodsOf(round)(name), isQuorum);
@@ -225,8 +229,8 @@ const isInLastMs = (round: LockRound, { execution, invoke }: FailedAcquire): boo
     .some((entry) => entry.end?.how === "expired" && Math.abs(entry.endNs - invoke.atNs) < 1e6);
 
 /**
- * Finds since when the lock had been free at each attempt: the latest end among the `taken` periods that began before its reply.
- * Both lists are sorted by start, so one pass handles a hot key's thousands of refusals.
+ * Finds since when the lock had been free at each attempt: the latest end among the `taken` periods that began before
+ * its reply. Both lists are sorted by start, so one pass handles a hot key's thousands of refusals.
  */
 function findFreeSince(
   attempts: readonly FailedAcquire[],
@@ -248,8 +252,8 @@ function findFreeSince(
 }
 
 /**
- * True if failing to acquire a free lock is not a defect: a fault hit the call, the client was reconnecting, or a wrapper such as
- * `withLock` sent no command for the key, perhaps because it takes another lock first.
+ * True if failing to acquire a free lock is not a defect: a fault hit the call, the client was reconnecting, or a
+ * wrapper such as `withLock` sent no command for the key, perhaps because it takes another lock first.
  */
 function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   const { index, capabilities, errorNs } = round;
@@ -261,7 +265,8 @@ function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
       : round.faultsDuring(span, execution.worker).some(({ effects }) => !effects.clock);
   if (isHit || wasReconnecting(round, attempt)) return true;
   if (capabilities.tellsLoss || !round.isFollowed || attempt.end.outcome !== "refused") return false;
-  // A refusal is not excused after the process's own release has thrown, because the process may still think that it is the holder.
+  // A refusal is not excused after the process's own release has thrown, because the process may still think that it is
+  // the holder.
   const previous = round.holdsNamed(execution.key ?? "").findLast(({ startNs }) => startNs < span.startNs)?.execution;
   const isSameProcess = previous?.worker === execution.worker && previous.incarnation === execution.incarnation;
   if (isSameProcess && previous.releases[0]?.end?.error !== undefined) return false;
@@ -269,8 +274,9 @@ function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
 }
 
 /**
- * True if an acquire threw without reaching Redis after an outage, and the lock then recovered without a restart. A client with no
- * offline queue does that during its reconnect backoff. It gets the same time limit as a client that queues the command.
+ * True if an acquire threw without reaching Redis after an outage, and the lock then recovered without a restart. A
+ * client with no offline queue does that during its reconnect backoff. It gets the same time limit as a client that
+ * queues the command.
  */
 function wasReconnecting(round: LockRound, attempt: FailedAcquire): boolean {
   const { execution, invoke, end } = attempt;
@@ -339,7 +345,10 @@ function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs
   };
 }
 
-/** Finds two lock names that map to one Redis key, either from `redisKeys()` or because one name's holder blocked the other name. */
+/**
+ * Finds two lock names that map to one Redis key, either from `redisKeys()` or because one name's holder blocked the
+ * other name.
+ */
 function sharedKeys(round: LockRound): Anomaly[] {
   const found = { tag: "hygiene: one key for two names", atNs: 0 };
   const quoted = (name: string) =>
@@ -389,8 +398,8 @@ function forgottenScript(
   { invoke, end }: RecordedCall,
 ): Anomaly | undefined {
   if (!end?.error?.includes("NOSCRIPT")) return undefined;
-  // Do not report NOSCRIPT if Redis lost its script cache during or just before the call, because the lock may have reloaded the
-  // script a moment earlier.
+  // Do not report NOSCRIPT if Redis lost its script cache during or just before the call, because the lock may have
+  // reloaded the script a moment earlier.
   const isForgottenMeanwhile = faultWindows(round.index).some(
     ({ effects, startNs, endNs, injected }) =>
       (effects.forgetsScripts || effects.server === "gone") &&
@@ -411,8 +420,8 @@ function forgottenScript(
 }
 
 /**
- * Detects a release whose result contradicts what happened to its Redis key, such as success after the key had expired. The server's
- * command order is the ground truth.
+ * Detects a release whose result contradicts what happened to its Redis key, such as success after the key had expired.
+ * The server's command order is the ground truth.
  */
 function wrongAnswer(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { execution, acquire } = hold;
@@ -460,7 +469,8 @@ function wrongAnswer(round: LockRound, hold: LockHold): Anomaly | undefined {
   )
     return found("owner told it is not", "Its key was still in Redis", key.written.event, "its key is written");
   if (end.phase !== "fail" || !isDeletedByIt) return undefined;
-  // A release that is resent after a lost reply may answer "not-owner", because its first attempt already deleted the key.
+  // A release that is resent after a lost reply may answer "not-owner", because its first attempt already deleted the
+  // key.
   const requests = round
     .commandsOn(hold.key, { startNs: invoke.atNs, endNs: end.atNs + round.errorNs })
     .filter((one) => isDirectClientCommand(one) && one.detail.worker === execution.worker);

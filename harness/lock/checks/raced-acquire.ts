@@ -14,8 +14,8 @@ export interface RacedAcquire {
 }
 
 /**
- * Finds the acquire that overwrote this entry in a check-then-set race. Values are ignored, because both acquires may write the same
- * one.
+ * Finds the acquire that overwrote this entry in a check-then-set race. Values are ignored, because both acquires may
+ * write the same one.
  */
 export function findRacedAcquire(
   round: LockRound,

@@ -27,13 +27,15 @@ export const lockCheckers: readonly LockPropertyChecker[] = [
 const classes = new Map(lockCheckers.flatMap((checker) => Object.entries(checker.classes)));
 
 /**
- * Looks up the title, explanation and fix for a kind of finding. Undefined if it comes from another Holdfast version or from a
- * user's check.
+ * Looks up the title, explanation and fix for a kind of finding. Undefined if it comes from another Holdfast version or
+ * from a user's check.
  */
 export const findingClassOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
   classes.get(findingTag(finding));
 
-/** The checks, named by the part of a finding's tag before the colon. Stored results and emitted tests use these names. */
+/**
+ * The checks, named by the part of a finding's tag before the colon. Stored results and emitted tests use these names.
+ */
 export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">[] = Object.entries({
   exclusion: "A lock never has more holders than it allows",
   duplicates: "Every job is done only once",

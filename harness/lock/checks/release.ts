@@ -113,8 +113,8 @@ export const releaseChecker: LockPropertyChecker = {
 };
 
 /**
- * The Redis entries that can block an acquire: holders' keys, and similar keys from unsuccessful acquires. Other keys may be mere
- * metadata.
+ * The Redis entries that can block an acquire: holders' keys, and similar keys from unsuccessful acquires. Other keys
+ * may be mere metadata.
  */
 function blockingEntries(round: LockRound): KeyLifetime[] {
   const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
@@ -182,8 +182,8 @@ function orphan(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
     ],
   };
   if (last.ttlMs === null) {
-    // A key without a TTL need not block forever: the lock may store the lease elsewhere, and take the key over once that lease
-    // ends.
+    // A key without a TTL need not block forever: the lock may store the lease elsewhere, and take the key over once
+    // that lease ends.
     const isNamedFree =
       entry.type !== "string" ||
       entry.end !== undefined ||
@@ -233,8 +233,8 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
     faultWindows(round.index).some(
       (fault) => fault.startNs <= entry.endNs && fault.endNs >= sinceNs && !onlyReordered(round, fault),
     );
-  // A release that sends no command may have an offline client. If it throws, any earlier fault can explain that. If it does not, the
-  // lock may have caught the error, so a fault since the key was written still can.
+  // A release that sends no command may have an offline client. If it throws, any earlier fault can explain that. If it
+  // does not, the lock may have caught the error, so a fault since the key was written still can.
   const mayBeRedisError = (): boolean =>
     listReleaseCommands(round, hold).length > 0
       ? end.error !== undefined
@@ -259,7 +259,10 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
   };
 }
 
-/** Detects a key that its former holder recreated after the release had reached the server, and that stayed until it expired. */
+/**
+ * Detects a key that its former holder recreated after the release had reached the server, and that stayed until it
+ * expired.
+ */
 function writtenAgain(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const { written, node, value, startNs } = entry;
   if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
@@ -294,8 +297,8 @@ function writtenAgain(round: LockRound, entry: KeyLifetime): Anomaly | undefined
 const MISTAKEN_UNIT = 1_000;
 
 /**
- * Detects an overlong lease by comparing a holder's TTLs with the requested TTL and with each other. A lock that chooses its own TTL
- * is reported only for confusing time units.
+ * Detects an overlong lease by comparing a holder's TTLs with the requested TTL and with each other. A lock that
+ * chooses its own TTL is reported only for confusing time units.
  */
 function longLease(round: LockRound, hold: LockHold): [Anomaly] | undefined {
   const key = round.decidingKeyOf(hold);

@@ -181,7 +181,8 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     return undefined;
   // The renewal must be clearly late, because a real server may be slow even without a fault.
   const lateNs = (next ? round.timeOf(next) : hold.endNs) - key.endNs;
-  // A recent network fault can explain a missing renewal, because the lock may still be waiting for the previous renewal's reply.
+  // A recent network fault can explain a missing renewal, because the lock may still be waiting for the previous
+  // renewal's reply.
   const mayWait = round
     .faultsDuring({ startNs: last.atNs - ttlNs, endNs: last.atNs })
     .some(({ effects }) => effects.link);
@@ -219,8 +220,8 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
       "The lock did not abort the job when its lease ended.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
-  // Give this advice only for a single-server lock whose renewals reset the TTL. Otherwise a miscounted majority or an ineffective
-  // renewal could equally explain the expiry.
+  // Give this advice only for a single-server lock whose renewals reset the TTL. Otherwise a miscounted majority or an
+  // ineffective renewal could equally explain the expiry.
   return anomalyOf(
     hold,
     { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) },
@@ -228,7 +229,10 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   );
 }
 
-/** Whether some holder's renewals followed each other within half a TTL. A late renewal then has another cause than their interval. */
+/**
+ * Whether some holder's renewals followed each other within half a TTL. A late renewal then has another cause than
+ * their interval.
+ */
 const renewsOften = (round: LockRound, ttlNs: number): boolean =>
   round.holds.some((hold) => {
     const times = round.renewalsOf(hold).map(round.timeOf);
@@ -339,7 +343,10 @@ function ignoredLoss(round: LockRound, hold: LockHold): Anomaly | undefined {
 /** Any lock must be able to renew in time if its event loop is blocked for less than this, ms. */
 const SMALL_DELAY_MS = 50;
 
-/** True if a fault, a gap in the trace or a blocked event loop could explain a missing renewal. Also true if the history cannot tell. */
+/**
+ * True if a fault, a gap in the trace or a blocked event loop could explain a missing renewal. Also true if the history
+ * cannot tell.
+ */
 function isDisturbed(round: LockRound, hold: LockHold, startNs: number, endNs: number): boolean {
   const { index, capabilities } = round;
   const disturbs = faultWindows(index).some(
@@ -406,8 +413,8 @@ function extendedNothing(round: LockRound, hold: LockHold): Anomaly | undefined 
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
   if (!invoke || !end || later.some(({ startNs }) => startNs < invoke.atNs)) return undefined;
-  // Report nothing if the next holder got the same token because Redis lost its token counter. The renewal could not tell that key
-  // from its own.
+  // Report nothing if the next holder got the same token because Redis lost its token counter. The renewal could not
+  // tell that key from its own.
   const hasSameToken = (entry: KeyLifetime) =>
     entry !== key && !isOwn(entry) && entry.value === key.value && entry.startNs > key.endNs;
   if (key.end.how === "lost" && key.type === "string" && round.entriesNamed(hold.key).some(hasSameToken))
@@ -425,8 +432,8 @@ function extendedNothing(round: LockRound, hold: LockHold): Anomaly | undefined 
 }
 
 /**
- * Detects a self-renewing lock that recreated its expired key and let the job continue. Expiry during a pause is unavoidable, but if
- * another worker held the key in between, a lock that can abort its job must do so.
+ * Detects a self-renewing lock that recreated its expired key and let the job continue. Expiry during a pause is
+ * unavoidable, but if another worker held the key in between, a lock that can abort its job must do so.
  */
 function takenAgain(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
@@ -440,8 +447,8 @@ function takenAgain(round: LockRound, hold: LockHold): Anomaly | undefined {
       entry.physicalKey === key.physicalKey &&
       (entry.member ?? entry.value) === (key.member ?? key.value),
   );
-  // Ignore a key that was rewritten before the lock was lost: a quorum lock may restore it on some servers while a majority still
-  // has it.
+  // Ignore a key that was rewritten before the lock was lost: a quorum lock may restore it on some servers while a
+  // majority still has it.
   if (!anew || anew.startNs < key.endNs) return undefined;
   const wentOnNs = hold.endNs - anew.startNs;
   const waitedNs = longestCpuWaitMs(round, hold, anew.startNs, hold.endNs) * 1e6;
@@ -486,7 +493,8 @@ export function countCommandsWhileHeld(round: LockRound, hold: LockHold): number
 function detectCommandFlood(round: LockRound, hold: LockHold): Anomaly | undefined {
   // The duration can be negative, because a lease may expire before acquire returns.
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
-  // The command budget per server is 10, plus 10 for each TTL that the lock was held, plus 2 for each explicit call of extend.
+  // The command budget per server is 10, plus 10 for each TTL that the lock was held, plus 2 for each explicit call of
+  // extend.
   const allowed =
     round.capabilities.nodes *
     (10 + (10 * heldNs) / (Math.max(1, round.ttlMs) * 1e6) + 2 * hold.execution.extends.length);

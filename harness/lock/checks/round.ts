@@ -39,8 +39,8 @@ import { type LockHold, listLockHolds, type PromisedLease, promisedLeaseOf } fro
 import { acquiresDuring, annotateCommandTrace } from "./trace.ts";
 
 /**
- * A TTL this many times longer than requested is reported as a mix-up of seconds and milliseconds. Rounding, or a library's minimum
- * TTL, adds less.
+ * A TTL this many times longer than requested is reported as a mix-up of seconds and milliseconds. Rounding, or a
+ * library's minimum TTL, adds less.
  */
 export const LONG_LEASE_FACTOR = 100;
 /** When sentinels start a failover by themselves, the harness may hear of it this much later than the workers, ns. */
@@ -56,7 +56,10 @@ export function analyzeLockRound(armRound: ArmRound, plan: LockPlan): LockRound 
   return slot.round;
 }
 
-/** One lock's round, analyzed: matches the periods in which workers held the lock (holds) with the keys that Redis stored (entries). */
+/**
+ * One lock's round, analyzed: matches the periods in which workers held the lock (holds) with the keys that Redis
+ * stored (entries).
+ */
 export class LockRound {
   readonly index: RoundIndex;
   readonly plan: LockPlan;
@@ -70,8 +73,8 @@ export class LockRound {
   /** How many servers are a majority. */
   readonly quorum: number;
   /**
-   * Who renews the lease: the lock itself (`auto`), its caller (`manual`) or nobody. A lock that declares none counts as `auto` if
-   * it sends commands while a job runs.
+   * Who renews the lease: the lock itself (`auto`), its caller (`manual`) or nobody. A lock that declares none counts
+   * as `auto` if it sends commands while a job runs.
    */
   readonly renewal: "auto" | "manual" | "none";
   /** The longest TTL of a lock that chooses its own, ms. Undefined: it takes the TTL of the plan, or none was seen. */
@@ -145,7 +148,10 @@ export class LockRound {
     );
   }
 
-  /** The Redis keys or members that a holder's acquire wrote, on all servers. Empty if the command trace does not show them. */
+  /**
+   * The Redis keys or members that a holder's acquire wrote, on all servers. Empty if the command trace does not show
+   * them.
+   */
   entriesOf(hold: LockHold): readonly KeyLifetime[] {
     return this.entriesByHold.get(hold) ?? [];
   }
@@ -154,7 +160,10 @@ export class LockRound {
     return this.holders.get(entry);
   }
 
-  /** True if a killed process of the job's worker asked for the entry. A fault can delay its command until its replacement acquires. */
+  /**
+   * True if a killed process of the job's worker asked for the entry. A fault can delay its command until its
+   * replacement acquires.
+   */
   isOfKilledProcess({ written, requestedBy }: KeyLifetime, { worker, incarnation }: JobExecution): boolean {
     const { connectedNs } = (requestedBy ?? written.event).detail;
     const killed = findWorkerIncarnation(this.index, { worker, incarnation: incarnation - 1 })?.killed;
@@ -168,14 +177,17 @@ export class LockRound {
   }
 
   /**
-   * The Redis key whose expiry or deletion ended the holder's ownership: its only key or, for a quorum lock, the one that cost it
-   * the majority. Undefined if the trace shows no majority.
+   * The Redis key whose expiry or deletion ended the holder's ownership: its only key or, for a quorum lock, the one
+   * that cost it the majority. Undefined if the trace shows no majority.
    */
   decidingKeyOf(hold: LockHold): KeyLifetime | undefined {
     return this.keysOf(hold)[this.quorum - 1];
   }
 
-  /** The command that started a lease. An acquire may set the TTL earlier than it takes the lock key, for example before a rename. */
+  /**
+   * The command that started a lease. An acquire may set the TTL earlier than it takes the lock key, for example before
+   * a rename.
+   */
   leaseStartOf({ acquire, startNs, errorNs, execution }: LockHold, change: AppliedKeyChange): AppliedKeyChange {
     const { ttlFrom } = change;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
@@ -194,7 +206,9 @@ export class LockRound {
     );
   }
 
-  /** The holder's presumed renewals: commands for its key during the job that no other lock call in the worker explains. */
+  /**
+   * The holder's presumed renewals: commands for its key during the job that no other lock call in the worker explains.
+   */
   renewalsOf({ key, execution, startNs, endNs }: LockHold, marginNs = SAME_CALL_NS): CommandEvent[] {
     const during = { startNs: startNs + marginNs + this.errorNs, endNs: endNs - marginNs };
     if (during.endNs <= during.startNs) return [];
@@ -210,8 +224,8 @@ export class LockRound {
   }
 
   /**
-   * True if the holder attempted a renewal. Some locks release as soon as the lease ends, so a command sent at expiry counts as a
-   * renewal only if a separate release followed, and if the holder did not delete the key with it.
+   * True if the holder attempted a renewal. Some locks release as soon as the lease ends, so a command sent at expiry
+   * counts as a renewal only if a separate release followed, and if the holder did not delete the key with it.
    */
   private triesToRenew(hold: LockHold): boolean {
     // A write with NX cannot extend a key.
@@ -230,7 +244,9 @@ export class LockRound {
     return this.commandsOn(hold.key, release).some(({ detail }) => detail.worker === hold.execution.worker);
   }
 
-  /** Finds an ineffective renewal: a write that the holder sent before its key expired, but that did not reset the TTL. */
+  /**
+   * Finds an ineffective renewal: a write that the holder sent before its key expired, but that did not reset the TTL.
+   */
   idleRenewalOf(hold: LockHold, key: KeyLifetime): CommandEvent | undefined {
     const startNs = Math.max(findLastLeaseChange(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
     const endNs = Math.min(key.endNs, hold.endNs) - SAME_CALL_NS - this.errorNs;
@@ -238,8 +254,8 @@ export class LockRound {
       if (detail.worker !== hold.execution.worker || detail.node !== key.node || detail.physicalKey !== key.physicalKey)
         return false;
       const change = keyChangeOf(detail);
-      // A write with NX is another job's acquire, and a sorted-set member may store its lease in its score. Neither is an
-      // ineffective renewal.
+      // A write with NX is another job's acquire, and a sorted-set member may store its lease in its score. Neither is
+      // an ineffective renewal.
       return (
         change.kind === "expire" || (change.kind === "write" && change.type !== "set" && change.onlyIf !== "absent")
       );
@@ -250,7 +266,8 @@ export class LockRound {
   hasOtherCall(execution: JobExecution, atNs: number): boolean {
     const isOther = (other: JobExecution) =>
       other !== execution && other.worker === execution.worker && other.key === execution.key;
-    // Look for other lock calls back to the start of any active fault, because a fault can deliver a command long after its call.
+    // Look for other lock calls back to the start of any active fault, because a fault can deliver a command long after
+    // its call.
     const faults = this.faultsDuring({ startNs: atNs - SAME_CALL_NS, endNs: atNs }, execution.worker);
     const startNs = Math.min(atNs, ...faults.map((fault) => fault.startNs)) - SAME_CALL_NS - this.errorNs;
     return (
@@ -261,7 +278,9 @@ export class LockRound {
     );
   }
 
-  /** True if the sender of a command was releasing this lock. A release may leave a marker, or hand the key to a waiter. */
+  /**
+   * True if the sender of a command was releasing this lock. A release may leave a marker, or hand the key to a waiter.
+   */
   isOfRelease(name: string, { atNs, worker }: Pick<AppliedKeyChange, "atNs" | "worker">): boolean {
     return this.holdsNamed(name).some(({ execution }) => {
       const { invoke, end } = execution.releases[0] ?? {};
@@ -298,13 +317,16 @@ export class LockRound {
     const isUndisturbed = this.capabilities.isSimulated && !hadFault;
     const first = Math.min(...this.keysOf(hold).map(({ written }) => this.leaseStartOf(hold, written).atNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
-    // If a fault delayed the acquire, it may not have waited for the lock at all. The lease then ends no later than the key's
-    // expiry.
+    // If a fault delayed the acquire, it may not have waited for the lock at all. The lease then ends no later than the
+    // key's expiry.
     const mostNs = hadFault && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;
     return { ...promise, endNs: promise.endNs + Math.max(0, Math.min(begunNs - asking.startNs, mostNs)) };
   }
 
-  /** Until when a holder could rely on a Redis entry, as of `atNs`: the TTL from its own last command, capped by the promised lease. */
+  /**
+   * Until when a holder could rely on a Redis entry, as of `atNs`: the TTL from its own last command, capped by the
+   * promised lease.
+   */
   reliableUntilNs(hold: LockHold, entry: KeyLifetime, atNs: number): number {
     const last =
       entry.changes.findLast((change) => change.atNs < atNs && change.worker === hold.execution.worker) ??
@@ -320,7 +342,10 @@ export class LockRound {
     );
   }
 
-  /** Returns the Redis command trace up to the first failover, and marks the rest as a gap, because the new primary is not traced. */
+  /**
+   * Returns the Redis command trace up to the first failover, and marks the rest as a gap, because the new primary is
+   * not traced.
+   */
   private replayedTrace(): readonly TraceEvent[] {
     const failover = faultWindows(this.index).find(({ effects }) => effects.takesKeys === "failover");
     const [first] = this.trace;
@@ -332,8 +357,8 @@ export class LockRound {
   }
 
   /**
-   * True if another acquire removed an entry that had not been touched for a whole lease. A lock that stores a timestamp instead of
-   * a TTL expires its leases in this way.
+   * True if another acquire removed an entry that had not been touched for a whole lease. A lock that stores a
+   * timestamp instead of a TTL expires its leases in this way.
    */
   private isEvictedAfterLease({ written, changes, end, member, value }: KeyLifetime): boolean {
     const by = end?.by;
@@ -349,8 +374,8 @@ export class LockRound {
   }
 
   /**
-   * Works out which Redis keys or members belong to a lock holder: those that its worker wrote during the acquire and did not roll
-   * back.
+   * Works out which Redis keys or members belong to a lock holder: those that its worker wrote during the acquire and
+   * did not roll back.
    */
   private claimEntries(hold: LockHold): void {
     const { key, execution, acquire, startNs, errorNs } = hold;
@@ -376,7 +401,8 @@ export class LockRound {
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
     const isTakenBack = ({ end, endNs }: KeyLifetime) => end?.by?.worker === execution.worker && endNs <= startNs;
-    // Another job's release may still await its reply. If it had deleted the key before this acquire began, it did not write the new one.
+    // Another job's release may still await its reply. If it had deleted the key before this acquire began, it did not
+    // write the new one.
     const tookFreedKey = (entry: KeyLifetime): boolean => {
       const previous = this.entriesNamed(key).findLast(
         ({ node, physicalKey, startNs }) =>
@@ -413,7 +439,10 @@ export class LockRound {
     for (const entry of own) this.holders.set(entry, hold);
   }
 
-  /** True for a SET NX of a key that earlier holders had. That is an acquire, even while another job of the worker is releasing. */
+  /**
+   * True for a SET NX of a key that earlier holders had. That is an acquire, even while another job of the worker is
+   * releasing.
+   */
   private isPlainAcquire(entry: KeyLifetime): boolean {
     const { event } = entry.written;
     const change = keyChangeOf(event.detail);
@@ -424,8 +453,8 @@ export class LockRound {
   }
 
   /**
-   * True if another job of the same worker held the lock concurrently, and was also acquiring when the entry was written. If one of
-   * them failed open, a real server's trace is too imprecise to tell which.
+   * True if another job of the same worker held the lock concurrently, and was also acquiring when the entry was
+   * written. If one of them failed open, a real server's trace is too imprecise to tell which.
    */
   private fitsConcurrentHold(hold: LockHold, entry: KeyLifetime): boolean {
     if (this.errorNs === 0 || this.capabilities.holders > 1) return false;
@@ -439,7 +468,9 @@ export class LockRound {
     );
   }
 
-  /** The longest lease that the lock gave a key. A TTL that a release sets, to keep the key as a marker, does not count. */
+  /**
+   * The longest lease that the lock gave a key. A TTL that a release sets, to keep the key as a marker, does not count.
+   */
   longestTtlMs(): number | undefined {
     const isLease = (entry: KeyLifetime, { atNs, ttlMs }: AppliedKeyChange) =>
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
@@ -458,8 +489,8 @@ export const SAME_CALL_NS = 20e6;
 const ONE_SCRIPT_NS = 20e3;
 
 /**
- * True if one request wrote both entries. Arguments are compared too, because Redis runs all waiting requests at the same instant
- * after a pause.
+ * True if one request wrote both entries. Arguments are compared too, because Redis runs all waiting requests at the
+ * same instant after a pause.
  */
 const isOfOneRequest = (first: KeyLifetime, last: KeyLifetime): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&

@@ -8,13 +8,13 @@ import type { LockRound } from "./round.ts";
 
 export interface ClassifyAnomalyOptions {
   /**
-   * The failure scenario under test, if any. It can pass only if its jobs and faults ran on time and provoked the intended
-   * situation.
+   * The failure scenario under test, if any. It can pass only if its jobs and faults ran on time and provoked the
+   * intended situation.
    */
   scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
   /**
-   * The kind of finding that a generated regression test looks for. It fails the test even if it is normally tolerated, as a warning
-   * or as an acquire that returned after its TTL.
+   * The kind of finding that a generated regression test looks for. It fails the test even if it is normally tolerated,
+   * as a warning or as an acquire that returned after its TTL.
    */
   defect?: string | undefined;
 }
@@ -34,8 +34,9 @@ interface Facts {
   /** A fencing token refused the late write. */
   isFenced: boolean;
   /**
-   * True if a self-renewing lock chose its own TTL and a scenario's fault interrupted it. Such a fault is sized for the requested
-   * TTL, so it may outlast that lease through no defect of the lock. In the measured rounds, the lock's TTL must cover the faults.
+   * True if a self-renewing lock chose its own TTL and a scenario's fault interrupted it. Such a fault is sized for the
+   * requested TTL, so it may outlast that lease through no defect of the lock. In the measured rounds, the lock's TTL
+   * must cover the faults.
    */
   outlastsOwnTtl(): boolean;
 }
@@ -51,7 +52,9 @@ const RULES: readonly [kind: ClassifiedAnomaly["kind"] | "ignored", applies: (fa
   ["limit", ({ limit, outlastsOwnTtl }) => limit === "outlived lease" && outlastsOwnTtl()],
 ];
 
-/** Classifies an anomaly as a violation, a warning or not guaranteed (`limit`). Returns an empty list if it is ignored. */
+/**
+ * Classifies an anomaly as a violation, a warning or not guaranteed (`limit`). Returns an empty list if it is ignored.
+ */
 export function classifyAnomaly(
   found: Anomaly,
   round: LockRound,
@@ -71,8 +74,8 @@ const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
   chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
 
 /**
- * Whether an earlier loss of keys, or a step of the server's clock, can explain an anomaly. A correct lock neither crashes nor hangs
- * when its keys are lost. A clock step can prolong a lease, so it does excuse a lack of progress.
+ * Whether an earlier loss of keys, or a step of the server's clock, can explain an anomaly. A correct lock neither
+ * crashes nor hangs when its keys are lost. A clock step can prolong a lease, so it does excuse a lack of progress.
  */
 function mayFollowLostWrites(
   { tag, atNs }: Anomaly,

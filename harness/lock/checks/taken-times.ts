@@ -17,13 +17,16 @@ export interface LockedPeriod extends TimeSpan {
   execution?: JobExecution | undefined;
   /** The worker that wrote the key without being granted the lock. */
   writer?: number | undefined;
-  /** True for an acquire with an unknown outcome and no traced commands. It may have held the key for one lease within the period. */
+  /**
+   * True for an acquire with an unknown outcome and no traced commands. It may have held the key for one lease within
+   * the period.
+   */
   isGuess?: boolean;
 }
 
 /**
- * Returns, by lock name, the periods in which a refusal is legitimate: while a holder's lease is valid and unreleased, or after an
- * unsuccessful acquire wrote the key. A key that stays beyond these periods excuses no refusal.
+ * Returns, by lock name, the periods in which a refusal is legitimate: while a holder's lease is valid and unreleased,
+ * or after an unsuccessful acquire wrote the key. A key that stays beyond these periods excuses no refusal.
  */
 export const lockedPeriodsOf = memoizePerObject((round: LockRound): ((name: string) => readonly LockedPeriod[]) => {
   const leaseNs = longestLeaseMs(round) * 1e6;
@@ -36,8 +39,8 @@ export const lockedPeriodsOf = memoizePerObject((round: LockRound): ((name: stri
   for (const entry of round.entries) {
     const { startNs, endNs, changes } = entry;
     const hold = round.holderOf(entry);
-    // Count the lock as taken for up to one more lease if the release changed the key, because it may deliberately keep the key or
-    // pass it to a waiter.
+    // Count the lock as taken for up to one more lease if the release changed the key, because it may deliberately keep
+    // the key or pass it to a waiter.
     const sinceNs = hold
       ? (changes.findLast(({ atNs }) => atNs >= hold.endNs && atNs <= hold.execution.last.atNs + round.errorNs)?.atNs ??
         (entry.end?.by ? hold.endNs : undefined))
@@ -60,8 +63,8 @@ export const lockedPeriodsOf = memoizePerObject((round: LockRound): ((name: stri
         (faults.length === 0 || round.capabilities.nodes > 1) &&
         (round.capabilities.isSimulated || call.endNs - call.startNs < leaseNs / 4);
       if (isClean) continue;
-      // A failed acquire may hold the key until one lease after the last fault, because a paused Redis runs pending commands when it
-      // resumes, even if their sender is gone.
+      // A failed acquire may hold the key until one lease after the last fault, because a paused Redis runs pending
+      // commands when it resumes, even if their sender is gone.
       const endNs =
         Math.max(call.endNs, ...faults.map((fault) => fault.endNs)) + leaseNs + clockErrorNs(round.index, execution);
       if (!round.isFollowed || round.isUnknown(key, { ...call, endNs }))
@@ -87,16 +90,16 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: LockH
     endNs,
     ...execution.extends.map(({ end }) => end?.atNs ?? processOrRoundEndNs(round, execution)),
   );
-  // Look for faults around the release. A wrapper such as `withLock` may swallow a release error or release later, so its success
-  // then does not prove that the key is free.
+  // Look for faults around the release. A wrapper such as `withLock` may swallow a release error or release later, so
+  // its success then does not prove that the key is free.
   const faults = round.faultsDuring(
     { startNs: endNs, endNs: (release?.end?.atNs ?? lastNs) + leaseNs },
     execution.worker,
   );
   const isReleased = release?.end?.phase === "ok" && (round.capabilities.tellsLoss || faults.length === 0);
   if (isReleased) return { execution, startNs, endNs: release.end!.atNs + errorNs };
-  // Find the latest time at which the key could have been renewed. A fault may deliver a renewal late, and a lock may renew until
-  // its release returns.
+  // Find the latest time at which the key could have been renewed. A fault may deliver a renewal late, and a lock may
+  // renew until its release returns.
   const renewedNs = Math.max(
     lastNs,
     release?.end?.atNs ?? 0,

@@ -25,7 +25,10 @@ export interface OverlapExplanation extends Pick<Anomaly, "tag" | "beganWith" | 
 }
 
 export interface OverlappingHolders {
-  /** The worker that already held the lock when `later` acquired it. Among several, one whose lease had expired is preferred. */
+  /**
+   * The worker that already held the lock when `later` acquired it. Among several, one whose lease had expired is
+   * preferred.
+   */
   earlier: LockHold;
   later: LockHold;
   /** All simultaneous holders of the lock, including the one that acquired it last. */
@@ -37,13 +40,17 @@ const SHORTEST_TIMER_NS = 1e6;
 const AWAIT_ADVICE =
   "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.";
 
-/** Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their keys. */
+/**
+ * Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their
+ * keys.
+ */
 export function explainSecondHolder(round: LockRound, overlap: OverlappingHolders): OverlapExplanation {
   const { later, holders } = overlap;
   const gone = holders.flatMap((hold) => {
     const key = round.decidingKeyOf(hold);
     if (!key?.end || key.end.how === "unknown") return [];
-    // A short job's own release can fall within the trace's time error, but cannot have let in a holder that overlapped the job.
+    // A short job's own release can fall within the trace's time error, but cannot have let in a holder that overlapped
+    // the job.
     const isOwnRelease = key.end.by?.worker === hold.execution.worker && key.endNs >= hold.endNs;
     return key.endNs <= later.startNs + round.errorNs && !isOwnRelease ? [{ hold, key }] : [];
   })[0];
@@ -80,7 +87,8 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
       reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key`,
     };
   }
-  // A wrapper that does not await its job releases the key as soon as the job has begun, and before any timer could fire.
+  // A wrapper that does not await its job releases the key as soon as the job has begun, and before any timer could
+  // fire.
   const isAtOnce = by.atNs - hold.startNs < SHORTEST_TIMER_NS + round.errorNs;
   const diagnosis = () =>
     observation("The lock released the key before the job had finished.", isAtOnce ? AWAIT_ADVICE : undefined);
@@ -114,7 +122,10 @@ function separateKeys(
   };
 }
 
-/** Describes an overlap in a round whose command trace is empty, as it is for a lock that does nothing or locks only in memory. */
+/**
+ * Describes an overlap in a round whose command trace is empty, as it is for a lock that does nothing or locks only in
+ * memory.
+ */
 function withoutCommands({
   plan,
   trace,
@@ -168,8 +179,8 @@ function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapE
 }
 
 /**
- * Explains an overlap by the lock's reliance on a worker's wall clock. Most locks never read that clock, so the history must show
- * that this one did.
+ * Explains an overlap by the lock's reliance on a worker's wall clock. Most locks never read that clock, so the history
+ * must show that this one did.
  */
 function trustedClock(
   round: LockRound,
@@ -223,8 +234,8 @@ function trustedClock(
 }
 
 /**
- * Finds the clock fault that explains a takeover: the entry stores a timestamp, and the worker that wrote or removed it had a wrong
- * clock.
+ * Finds the clock fault that explains a takeover: the entry stores a timestamp, and the worker that wrote or removed it
+ * had a wrong clock.
  */
 export function findCausingClockFault(
   round: LockRound,
@@ -256,8 +267,8 @@ function isBlind(round: LockRound, entry: KeyLifetime, taking: CommandEvent): bo
       ? !does.isByName
       : does.kind === "expire" && readExpiry(detail.command, detail.args)?.isAbsolute;
   if (!change || change.isChecked || namesTime) return false;
-  // An unconditional write may still depend on the stored timestamp, if the worker read the key first. That does not apply to a
-  // release, which must check the owner anyway.
+  // An unconditional write may still depend on the stored timestamp, if the worker read the key first. That does not
+  // apply to a release, which must check the owner anyway.
   const hasRead = round
     .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
     .some(
@@ -271,8 +282,8 @@ const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWin
   faultWindows(index).filter(({ effects, workers }) => effects.clock?.of === "worker" && workers.includes(number ?? 0));
 
 /**
- * True if a clock fault distorted time measurement in this period. An offset does so only when it starts or ends, and a wrong clock
- * speed throughout.
+ * True if a clock fault distorted time measurement in this period. An offset does so only when it starts or ends, and a
+ * wrong clock speed throughout.
  */
 function changesWithin(fault: FaultWindow, fromNs: number, toNs: number): boolean {
   if ((fault.effects.clock?.speed ?? 1) !== 1) return overlapsInterval(fault, fromNs, toNs);

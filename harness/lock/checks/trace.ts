@@ -14,8 +14,8 @@ import {
 import { amendTraceEvent, executedAtNs, traceTimeErrorNs } from "../../history/trace-times.ts";
 
 /**
- * Returns the Redis commands of a round, each attributed to the worker that sent it. Events on a lock's Redis key get the lock's
- * name in `key`.
+ * Returns the Redis commands of a round, each attributed to the worker that sent it. Events on a lock's Redis key get
+ * the lock's name in `key`.
  */
 export const annotateCommandTrace = memoizePerObject((index: RoundIndex): readonly TraceEvent[] =>
   withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
@@ -40,7 +40,9 @@ export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: Time
   return createOverlapLookup(calls);
 });
 
-/** The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early. */
+/**
+ * The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early.
+ */
 function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = traceTimeErrorNs(index)): AcquireSpan[] {
   const atNs = executedAtNs(index)(event);
   const { worker } = event.detail;
@@ -56,8 +58,9 @@ function acquiresAt(index: RoundIndex, event: CommandEvent): AcquireSpan[] {
 }
 
 /**
- * Learns the keys of a lock from the commands of its calls. A key that contains the name of a lock belongs to it. If no key does, as
- * when the name is hashed, a key belongs to the lock whose acquire wrote it. The keys that `redisKeys` declares have their name already.
+ * Learns the keys of a lock from the commands of its calls. A key that contains the name of a lock belongs to it. If no
+ * key does, as when the name is hashed, a key belongs to the lock whose acquire wrote it. The keys that `redisKeys`
+ * declares have their name already.
  */
 function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
   if (trace.some(({ key }) => key !== undefined)) return trace;
@@ -109,8 +112,8 @@ const connectionOf = ({ detail }: { detail: { node: number; client: string } }):
   `${detail.node} ${detail.client}`;
 
 /**
- * Attributes each traced Redis command to the worker that was using its client address at that time. Some stored histories, and runs without
- * the built-in proxy record no addresses, so their senders are inferred.
+ * Attributes each traced Redis command to the worker that was using its client address at that time. Some stored
+ * histories, and runs without the built-in proxy record no addresses, so their senders are inferred.
  */
 function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
   const owners = new Map(
@@ -139,8 +142,8 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
 const ROUNDING_NS = 1e6;
 
 /**
- * Infers each connection's worker from its other commands, from the tokens that it sent, or from which worker alone was acquiring at
- * each attempt.
+ * Infers each connection's worker from its other commands, from the tokens that it sent, or from which worker alone was
+ * acquiring at each attempt.
  */
 function inferSenders(index: RoundIndex, trace: readonly TraceEvent[]): ReadonlyMap<string, number | undefined> {
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");

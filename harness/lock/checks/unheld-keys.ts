@@ -7,16 +7,16 @@ import { type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
 
 /**
- * When a wrapper such as `withLock` returned after a failed job, which it may retry while keeping the key. Undefined if the job did
- * not fail, or the call never returned.
+ * When a wrapper such as `withLock` returned after a failed job, which it may retry while keeping the key. Undefined if
+ * the job did not fail, or the call never returned.
  */
 export function findJobRetryEndNs({ capabilities }: LockRound, { skips, releases }: JobExecution): number | undefined {
   return !capabilities.tellsLoss && skips.length > 0 ? releases[0]?.end?.atNs : undefined;
 }
 
 /**
- * The final period in which a Redis entry existed without a holder. It stops at a server clock jump, after which the expiry time is
- * unknown.
+ * The final period in which a Redis entry existed without a holder. It stops at a server clock jump, after which the
+ * expiry time is unknown.
  */
 export function findOrphanedKeyPeriod(round: LockRound, entry: KeyLifetime): TimeSpan {
   const step =
@@ -69,8 +69,8 @@ export const annotateBlockedAcquire = (call: AcquireSpan | undefined): Annotated
 ];
 
 /**
- * True if a release left this Redis key on purpose, by writing a marker into it or giving it a final TTL. Such a key is not reported
- * as orphaned.
+ * True if a release left this Redis key on purpose, by writing a marker into it or giving it a final TTL. Such a key is
+ * not reported as orphaned.
  */
 export function isKeyKeptByRelease(round: LockRound, entry: KeyLifetime): boolean {
   const isOfRelease = (change: AppliedKeyChange) =>
@@ -79,14 +79,18 @@ export function isKeyKeptByRelease(round: LockRound, entry: KeyLifetime): boolea
     );
   const hold = round.holderOf(entry);
   if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
-  // Check all of the holder's entries on this server, because the release may have changed a different field of the same hash.
+  // Check all of the holder's entries on this server, because the release may have changed a different field of the
+  // same hash.
   const isChanged = (own: KeyLifetime) =>
     own.node === entry.node &&
     (own.end?.by ? isOfRelease(own.end.by) : own.changes.length > 0 && isOfRelease(findLastKeyChange(own)));
   return round.entriesOf(hold).some(isChanged);
 }
 
-/** Finds the acquire call that wrote a Redis key. Undefined if there is none, or if several of that worker's acquires were in flight. */
+/**
+ * Finds the acquire call that wrote a Redis key. Undefined if there is none, or if several of that worker's acquires
+ * were in flight.
+ */
 export function findAcquireThatWroteKey(round: LockRound, entry: KeyLifetime): AcquireSpan | undefined {
   const calls = acquiresDuring(round.index)({ startNs: entry.startNs - round.errorNs, endNs: entry.startNs }).filter(
     ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,
@@ -94,7 +98,10 @@ export function findAcquireThatWroteKey(round: LockRound, entry: KeyLifetime): A
   return calls.length === 1 ? calls[0] : undefined;
 }
 
-/** Lock calls shorter than this cannot have hit a client timeout. In a longer call, a machine stall may have acted as a fault. */
+/**
+ * Lock calls shorter than this cannot have hit a client timeout. In a longer call, a machine stall may have acted as a
+ * fault.
+ */
 const PROMPT_CALL_NS = 50e6;
 
 /** True if neither an injected fault nor a busy machine can have made this call leave its key behind. */
@@ -103,7 +110,7 @@ export const ranWithoutFaultOrStall = (round: LockRound, call: TimeSpan, entry: 
   (round.capabilities.isSimulated || call.endNs - call.startNs < PROMPT_CALL_NS);
 
 /**
- * The grace period before a key counts as left behind. A real server expires keys slightly late, and a renewal may be in flight
- * during the release.
+ * The grace period before a key counts as left behind. A real server expires keys slightly late, and a renewal may be
+ * in flight during the release.
  */
 export const expiryGraceNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);

@@ -105,7 +105,10 @@ const anomalyOf = (
   ...found,
 });
 
-/** Detects a grant without a key on a majority of the servers. A server counts against the lock only if it certainly lacked the key. */
+/**
+ * Detects a grant without a key on a majority of the servers. A server counts against the lock only if it certainly
+ * lacked the key.
+ */
 function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { key, acquire, execution, startNs, errorNs } = hold;
   const own = round.keysOf(hold);
@@ -114,8 +117,8 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const asking = { startNs: acquire.invoke.atNs - errorNs, endNs: startNs + errorNs + 2 * round.errorNs };
   const { nodes } = round.capabilities;
   const standing = round.entriesNamed(key).filter((entry) => overlapsInterval(entry, asking.startNs, asking.endNs));
-  // Only a rival's key is evidence against the grant, because a lock may keep its key for the next job, hand it over, or be
-  // reentrant.
+  // Only a rival's key is evidence against the grant, because a lock may keep its key for the next job, hand it over,
+  // or be reentrant.
   const isOfRival = (entry: KeyLifetime) => {
     const holder = round.holderOf(entry);
     if (entry.written.worker === undefined || entry.written.worker === execution.worker || entry.type !== "string")
@@ -167,7 +170,10 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   );
 }
 
-/** Detects a lock such as `withLock` that deleted its key after a job had failed, and then ran the job again without a new key. */
+/**
+ * Detects a lock such as `withLock` that deleted its key after a job had failed, and then ran the job again without a
+ * new key.
+ */
 function unlockedRetry(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { execution } = hold;
   const { invoke, end } = execution.releases[0] ?? {};
@@ -204,8 +210,8 @@ function unlockedRetry(round: LockRound, hold: LockHold): Anomaly | undefined {
 }
 
 /**
- * True if the trace identifies this lock's Redis key. If keys do not contain lock names, that requires commands attributed to this
- * name.
+ * True if the trace identifies this lock's Redis key. If keys do not contain lock names, that requires commands
+ * attributed to this name.
  */
 function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
   const hasName = ({ written: { event } }: KeyLifetime) => containsWord(event.detail.physicalKey, event.key ?? "\n");
@@ -217,9 +223,9 @@ function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
 }
 
 /**
- * Detects an acquire that succeeded after its key had already expired. This is tolerated on one server, where it looks like a pause
- * right after acquiring. For a quorum lock it is a violation, because Redlock requires an elapsed-time check, unless the worker was
- * paused after the last reply.
+ * Detects an acquire that succeeded after its key had already expired. This is tolerated on one server, where it looks
+ * like a pause right after acquiring. For a quorum lock it is a violation, because Redlock requires an elapsed-time
+ * check, unless the worker was paused after the last reply.
  */
 export function findGrantAfterExpiry(
   round: LockRound,
@@ -259,8 +265,8 @@ function lateGrant(round: LockRound, hold: LockHold): Anomaly | undefined {
 }
 
 /**
- * Detects an acquire that waited longer than the TTL, and then used an expiry time in the past. A delay or a clock jump would look
- * the same, and only virtual time can rule out both.
+ * Detects an acquire that waited longer than the TTL, and then used an expiry time in the past. A delay or a clock jump
+ * would look the same, and only virtual time can rule out both.
  */
 function usedUpLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { key, acquire, execution, startNs } = hold;
@@ -291,9 +297,15 @@ function usedUpLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   );
 }
 
-/** A lease may be shorter than requested by this fraction plus this many ms, to allow for rounding or a library's safety margin. */
+/**
+ * A lease may be shorter than requested by this fraction plus this many ms, to allow for rounding or a library's safety
+ * margin.
+ */
 const MARGIN = { part: 0.05, ms: 50 };
-/** The tolerance for a lock's reported expiry time. Clocks count whole milliseconds, and replies take time even without a fault. */
+/**
+ * The tolerance for a lock's reported expiry time. Clocks count whole milliseconds, and replies take time even without
+ * a fault.
+ */
 const DEADLINE_ERROR_NS = 10e6;
 
 /** Detects a key whose TTL in Redis is shorter than the caller requested, or than the expiry that the lock reported. */
@@ -333,6 +345,9 @@ function shortLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   ]);
 }
 
-/** False if the command sets an absolute expiry time, as PXAT does. The TTL then depends on the client's clock and on network delay. */
+/**
+ * False if the command sets an absolute expiry time, as PXAT does. The TTL then depends on the client's clock and on
+ * network delay.
+ */
 export const hasRelativeTtl = ({ event: { detail } }: AppliedKeyChange): boolean =>
   !readExpiry(detail.command, detail.args)?.isAbsolute;

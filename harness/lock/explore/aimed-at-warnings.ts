@@ -10,8 +10,8 @@ import {
   sortJobsByArrival,
 } from "./schedule.ts";
 
-// A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's timing to force
-// that race.
+// A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's
+// timing to force that race.
 
 /** The Redis request that caused a warning. Times are relative to the start of the load. */
 export interface SuspiciousRequest {
@@ -35,8 +35,8 @@ const RIVAL_MS = 300;
 const HEAD_START_MS = 100;
 
 /**
- * Builds schedules that try to turn a warning into a violation, by making the unsafe command race with another worker. They use no
- * randomness.
+ * Builds schedules that try to turn a warning into a violation, by making the unsafe command race with another worker.
+ * They use no randomness.
  */
 export function schedulesForWarning(
   schedule: Schedule,
@@ -85,8 +85,8 @@ function delayRequest({ name, worker, atMs, earlierMs }: SuspiciousRequest, forM
 function raceWithRivals(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
   const { key } = schedule.jobs[target.job - 1]!;
   const arrived = schedule.jobs.filter(({ atMs }) => atMs <= target.atMs);
-  // Build the schedules from two lists of earlier jobs. Keeping all of them is sure to reproduce the unsafe command. Dropping those
-  // that were refused the lock lets the added competitor acquire it on its first attempt.
+  // Build the schedules from two lists of earlier jobs. Keeping all of them is sure to reproduce the unsafe command.
+  // Dropping those that were refused the lock lets the added competitor acquire it on its first attempt.
   const pasts = [arrived.slice(0, Math.max(1, target.lastGrantedJob)), arrived];
   return pasts
     .slice(0, pasts[0]!.length < arrived.length ? 2 : 1)
@@ -115,8 +115,8 @@ function overtaken(past: Schedule, target: SuspiciousRequest, key: string): Sche
 }
 
 /**
- * Schedules in which rivals request the key right after the command, and again after its lease. The sender either continues or is
- * killed.
+ * Schedules in which rivals request the key right after the command, and again after its lease. The sender either
+ * continues or is killed.
  */
 function abandoned(past: Schedule, { worker, atMs, leaseMs }: SuspiciousRequest, key: string): Schedule[] {
   if (leaseMs > MAX_SIMULATED_WAIT_MS) return [];

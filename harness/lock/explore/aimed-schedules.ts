@@ -23,15 +23,16 @@ import {
   TTL_MS,
 } from "./schedule.ts";
 
-// Schedules in which one or two things go wrong at the worst moment. They depend on the lock alone, and not on the seed.
+// Schedules in which one or two things go wrong at the worst moment. They depend on the lock alone, and not on the
+// seed.
 
 type Lock = Pick<ScenarioLock, "capabilities">;
 
 /** Builds the basic fault-free schedule: one worker acquires the lock, and the others request it repeatedly. */
 export function contentionSchedule({ capabilities: { renewal } }: Lock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
-  // Time two competing jobs so that one holds the key when a delayed acquire completes, and the other when a delayed release
-  // arrives.
+  // Time two competing jobs so that one holds the key when a delayed acquire completes, and the other when a delayed
+  // release arrives.
   const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + JUST_OVER_TTL_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
@@ -79,7 +80,8 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
   yield* withMixedCommands(holder, schedule);
   yield withLongWait(schedule);
   yield* withSimultaneousCalls(schedule);
-  // Separate hosts expose a lock that puts the host name in its key. The single-host schedules expose one that uses it as a token.
+  // Separate hosts expose a lock that puts the host name in its key. The single-host schedules expose one that uses it
+  // as a token.
   yield { ...schedule, hasOwnHosts: true };
   if (holders > 1) yield* withAllHolders(holders, schedule);
   if (renewal !== "auto") yield withOverdueJob(schedule, TTL_MS);
@@ -88,7 +90,8 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
   if (renewal !== "auto" && leaseMs > JUST_OVER_TTL_MS && leaseMs <= MAX_SIMULATED_WAIT_MS)
     yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
   if (fencing === "none") {
-    // Test that the lock is released after a job throws. Locks with fencing tokens are skipped, because their test job cannot throw.
+    // Test that the lock is released after a job throws. Locks with fencing tokens are skipped, because their test job
+    // cannot throw.
     yield { ...schedule, jobsThrow: true, jobs: [jobAt(0, 50), jobAt(100, 50)] };
     return;
   }
@@ -98,8 +101,8 @@ export function* targetedSchedules(holder: FirstLockHolder, schedule: Schedule, 
 }
 
 /**
- * A schedule in which a blocking acquire waits behind other jobs for longer than the TTL. If the lock counts its lease from the call
- * instead of the grant, the next waiting job acquires too early.
+ * A schedule in which a blocking acquire waits behind other jobs for longer than the TTL. If the lock counts its lease
+ * from the call instead of the grant, the next waiting job acquires too early.
  */
 function withLongWait(schedule: Schedule): Schedule {
   const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
@@ -118,7 +121,10 @@ function* withSimultaneousCalls(schedule: Schedule): Generator<Schedule> {
   }
 }
 
-/** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */
+/**
+ * A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for
+ * a third job.
+ */
 function withOverdueJob(schedule: Schedule, leaseMs: number): Schedule {
   const jobs = [jobAt(0, leaseMs + 300), jobAt(leaseMs + 100, 600), jobAt(leaseMs + 400, 100)];
   return { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs };
@@ -156,8 +162,8 @@ const cutOff = (worker: number, servers: ServerRange, when: FaultStart): Fault =
 });
 
 /**
- * Generates faults that hit just after a worker acquires the lock: a connection reset, a script cache flush, a restart without data,
- * and a failover.
+ * Generates faults that hit just after a worker acquires the lock: a connection reset, a script cache flush, a restart
+ * without data, and a failover.
  */
 function* serverLosses(worker: number, nodes: number): Generator<Fault> {
   yield { name: "reset", worker, forMs: 20, when: SOON };
@@ -173,8 +179,8 @@ function* serverLosses(worker: number, nodes: number): Generator<Fault> {
 }
 
 /**
- * Schedules in which an acquire's replies arrive just after its lease has expired and another worker has the key. They expose a lock
- * that applies its clock drift allowance with the wrong sign.
+ * Schedules in which an acquire's replies arrive just after its lease has expired and another worker has the key. They
+ * expose a lock that applies its clock drift allowance with the wrong sign.
  */
 function* atEndOfLease({ worker }: FirstLockHolder, schedule: Schedule): Generator<Schedule> {
   const jobs = [jobAt(0, 300), jobAt(TTL_MS + 3, 300)];
@@ -183,8 +189,9 @@ function* atEndOfLease({ worker }: FirstLockHolder, schedule: Schedule): Generat
 }
 
 /**
- * Interleaves two jobs in one worker, which have different keys but may share a connection or a variable. A short Redis pause makes
- * their multi-command lock calls overlap. The second job then gets a late reply, and another worker takes its key.
+ * Interleaves two jobs in one worker, which have different keys but may share a connection or a variable. A short Redis
+ * pause makes their multi-command lock calls overlap. The second job then gets a late reply, and another worker takes
+ * its key.
  */
 function* withMixedCommands({ worker, commands }: FirstLockHolder, schedule: Schedule): Generator<Schedule> {
   const holdMs = schedule.jobs[0]!.forMs;
@@ -210,8 +217,8 @@ function* withMixedCommands({ worker, commands }: FirstLockHolder, schedule: Sch
 }
 
 /**
- * Gives a semaphore more jobs than permits, in one worker and in several. The first job finishes early, and the last ones then
- * compete for its permit.
+ * Gives a semaphore more jobs than permits, in one worker and in several. The first job finishes early, and the last
+ * ones then compete for its permit.
  */
 function* withAllHolders(holders: number, schedule: Schedule): Generator<Schedule> {
   const inside = Array.from({ length: holders + 1 }, (_, index) =>
@@ -227,8 +234,8 @@ const MAX_MIXED_COMMANDS = 6;
 const SILENCE_MS = 12_000;
 
 /**
- * Schedules in which some of a quorum lock's servers are unreachable. The lock must work with a majority, and give up in time
- * without one.
+ * Schedules in which some of a quorum lock's servers are unreachable. The lock must work with a majority, and give up
+ * in time without one.
  */
 function* withFewerServers({ worker }: FirstLockHolder, schedule: Schedule, nodes: number): Generator<Schedule> {
   const first = majorityServerRange(nodes);
@@ -257,7 +264,8 @@ function* withRenewals({ worker, commands }: FirstLockHolder, schedule: Schedule
   // The job ends while the reply to its first renewal is on its way.
   const ending = { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)] };
   yield { ...ending, faults: [slow(100)] };
-  // The job ends during a renewal while one server lacks the key. The renewal may write the key there, but not after the release.
+  // The job ends during a renewal while one server lacks the key. The renewal may write the key there, but not after
+  // the release.
   const lacksKey = errorAt(worker, nthCommand(1, commands[0]!.name));
   if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
   // The release gets an error. The renewals must stop anyway, so that the key expires.
@@ -269,19 +277,20 @@ function* withRenewals({ worker, commands }: FirstLockHolder, schedule: Schedule
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
   const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
   yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };
-  // The holder pauses for longer than its lease, and a rival comes and goes. The next renewal finds no key, and must tell the job.
+  // The holder pauses for longer than its lease, and a rival comes and goes. The next renewal finds no key, and must
+  // tell the job.
   const pause: Fault = { name: "worker-stop", worker, forMs: TTL_MS + 300, when: SOON };
   yield { ...schedule, workers: 2, jobs: [jobAt(0, 2.1 * TTL_MS), jobAt(JUST_OVER_TTL_MS, 100)], faults: [pause] };
-  // A partition blocks further renewals. The holder must notice its loss in time, even after a late reply, after a clock jump, or
-  // while running other jobs.
+  // A partition blocks further renewals. The holder must notice its loss in time, even after a late reply, after a
+  // clock jump, or while running other jobs.
   const cut = (afterMs: number) => cutOff(worker, { from: 1, to: nodes }, faultStartAt(renewalMs + afterMs));
   const rivals = [4, 40, 50].map((afterMs) => jobAt(renewalMs + TTL_MS + afterMs, 300));
   const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];
   yield { ...schedule, jobs, faults: [cut(20)] };
   yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
   yield { ...schedule, jobs, faults: [clockStep(worker, -60_000, faultStartAt(renewalMs + 10)), cut(20)] };
-  // Test a quorum renewal in which one server lacks the key and others are unreachable. A lock that counts every reply as a success
-  // wrongly sees a majority.
+  // Test a quorum renewal in which one server lacks the key and others are unreachable. A lock that counts every reply
+  // as a success wrongly sees a majority.
   const fewer = cutOff(worker, { from: 2, to: Math.floor(nodes / 2) + 1 }, faultStartAt(renewalMs + 20));
   if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
   const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));

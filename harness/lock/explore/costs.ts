@@ -1,4 +1,5 @@
-// Counts a lock's machine-independent costs. Virtual time advances only in round trips and timers, so both can be counted.
+// Counts a lock's machine-independent costs. Virtual time advances only in round trips and timers, so both can be
+// counted.
 import type { LockCosts } from "../../results/lock-schema.ts";
 import { MEAN_ROUND_TRIP_MS } from "../../simulation/net/network.ts";
 import { mean } from "../../statistics/quantiles.ts";
@@ -27,8 +28,8 @@ const SLOW_NETWORK: Schedule = {
 };
 
 /**
- * The schedule that measures how long a waiter takes to get a released lock. Hold times vary, so that no retry interval lines up
- * with all of them.
+ * The schedule that measures how long a waiter takes to get a released lock. Hold times vary, so that no retry interval
+ * lines up with all of them.
  */
 const BUSY_KEYS: Schedule = {
   ...COMMON,
@@ -40,7 +41,9 @@ const BUSY_KEYS: Schedule = {
   ]).flat(),
 };
 
-/** Counts the commands, round trips and sleeps per lock call. Undefined if plain calls do not complete in virtual time. */
+/**
+ * Counts the commands, round trips and sleeps per lock call. Undefined if plain calls do not complete in virtual time.
+ */
 export async function measureLockCallCosts(play: SchedulePlayer): Promise<Omit<LockCosts, "arm"> | undefined> {
   const [free, slow, busy] = [await play(FREE_KEYS), await play(SLOW_NETWORK), await play(BUSY_KEYS)];
   if (!free || !slow || !busy) return undefined;

@@ -1,4 +1,5 @@
-// Finds the cause of a finding by experiment: its schedule is played again with one change. If the lock then works, that was the cause.
+// Finds the cause of a finding by experiment: its schedule is played again with one change. If the lock then works,
+// that was the cause.
 import { relative } from "node:path";
 import type { Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
@@ -21,8 +22,8 @@ import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
 /**
- * The lock properties whose violations are diagnosed by rerunning without a leftover key or with a restarted worker. Mutual
- * exclusion is excluded: any change may shift a race's timing, so a passing rerun would prove nothing.
+ * The lock properties whose violations are diagnosed by rerunning without a leftover key or with a restarted worker.
+ * Mutual exclusion is excluded: any change may shift a race's timing, so a passing rerun would prove nothing.
  */
 const CURABLE = ["progress", "release", "renewal"];
 const MAX_REMOVALS = 6;
@@ -121,8 +122,8 @@ function blameLeftover(
 }
 
 /**
- * Tests whether in-memory state causes a finding, by restarting the worker as its failing call begins. The new process must then
- * acquire the lock.
+ * Tests whether in-memory state causes a finding, by restarting the worker as its failing call begins. The new process
+ * must then acquire the lock.
  */
 async function restartWorker(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
   const { round } = played;
@@ -147,13 +148,17 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
   const cause = `After an earlier call, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
   const fix =
     "Reset what the lock keeps in memory, such as a flag, a promise, a timer or a closed connection, on every path out of the call (`finally`).";
-  // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the worker helped".
+  // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the
+  // worker helped".
   return !isRenewal && isProvenCause(finding.diagnosis)
     ? undefined
     : { ...finding, diagnosis: provenCause(cause, fix) };
 }
 
-/** True if no fault or other holder delayed a stuck lock call. Only then does a cure by restarting its worker implicate that worker. */
+/**
+ * True if no fault or other holder delayed a stuck lock call. Only then does a cure by restarting its worker implicate
+ * that worker.
+ */
 function isUndisturbed(round: LockRound, use: AcquireReleaseCycle): boolean {
   const isHit = faultWindows(round.index).some((fault) =>
     fault.params.error === undefined

@@ -17,7 +17,10 @@ export function* acquireTimeoutSchedules(
   if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
 }
 
-/** Schedules that release the key just before, at, and just after a waiting acquire's deadline, and just before its last try. */
+/**
+ * Schedules that release the key just before, at, and just after a waiting acquire's deadline, and just before its last
+ * try.
+ */
 function* withReleaseAtDeadline(
   { forMs, lastTryAfterMs }: NonNullable<LockTimings["wait"]>,
   tryIntervalMs: number,
@@ -30,8 +33,8 @@ function* withReleaseAtDeadline(
 }
 
 /**
- * Schedules in which Redis runs an acquire's command, but the reply arrives just after the client's timeout, while the key still
- * exists.
+ * Schedules in which Redis runs an acquire's command, but the reply arrives just after the client's timeout, while the
+ * key still exists.
  */
 function* withReplyAfterTimeout(timeoutMs: number, holder: FirstLockHolder): Generator<Schedule> {
   const { worker, commands } = holder;

@@ -48,8 +48,8 @@ export interface Defect extends FindingExample {
   /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
   needsExactTiming: boolean;
   /**
-   * Other symptoms of the same bug, seen in other schedules. Unlike the main finding, they have not been reproduced in a fresh
-   * process.
+   * Other symptoms of the same bug, seen in other schedules. Unlike the main finding, they have not been reproduced in
+   * a fresh process.
    */
   consequences: readonly Finding[];
   /** The tags that the checks gave this defect in schedules with a needless fault. */
@@ -67,8 +67,8 @@ export interface DefectCollectorOptions {
   /** Called with all defects so far whenever one is appended, or gets a better schedule or a new consequence. */
   onDefects?(defects: readonly Defect[]): void;
   /**
-   * True for a quicker search, which collects no examples of failures that no lock can prevent, and does not minimize the schedules
-   * behind warnings.
+   * True for a quicker search, which collects no examples of failures that no lock can prevent, and does not minimize
+   * the schedules behind warnings.
    */
   isBrief?: boolean | undefined;
   /** True to report schedules without shrinking them. */
@@ -80,13 +80,13 @@ export interface DefectCollectorOptions {
 /** At most this many schedules test whether one warning leads to harm. */
 const MAX_PROVOCATIONS = 60;
 /**
- * How many times the search tries to escalate the same warning about the same Redis command into a violation, each time from a
- * different schedule.
+ * How many times the search tries to escalate the same warning about the same Redis command into a violation, each time
+ * from a different schedule.
  */
 const MAX_AIMS = 3;
 /**
- * The most schedules to try as a better example of a defect whose current one is long or timing-sensitive. Long candidates are tried
- * only in the first quarter of these attempts.
+ * The most schedules to try as a better example of a defect whose current one is long or timing-sensitive. Long
+ * candidates are tried only in the first quarter of these attempts.
  */
 const MAX_CANDIDATES = 20;
 
@@ -114,23 +114,23 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls, 
 }
 
 /**
- * The key that deduplicates findings. It includes the severity, because a finding may be tolerated under some faults and a violation
- * under others, and the tolerated one must not hide the violation.
+ * The key that deduplicates findings. It includes the severity, because a finding may be tolerated under some faults
+ * and a violation under others, and the tolerated one must not hide the violation.
  */
 const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} ${tag}`;
 
 /** What a search has found so far: one small example of each mistake. */
 export class DefectCollector {
   /**
-   * Queued follow-up schedules. They test whether a warning or a tolerated failure leads to a violation, or whether a defect has a
-   * better schedule.
+   * Queued follow-up schedules. They test whether a warning or a tolerated failure leads to a violation, or whether a
+   * defect has a better schedule.
    */
   readonly provocations = { aimed: [] as Schedule[], warnings: [] as Schedule[], limits: [] as Schedule[] };
   private readonly options: DefectCollectorOptions;
   private readonly reported = new Map<string, Defect>();
   /**
-   * Violations without a known cause, deferred because a targeted schedule may still reveal the cause. Undefined once those
-   * schedules have run.
+   * Violations without a known cause, deferred because a targeted schedule may still reveal the cause. Undefined once
+   * those schedules have run.
    */
   private waiting: Found[] | undefined = [];
   private readonly warnings = new Map<string, Cause>();
@@ -221,7 +221,8 @@ export class DefectCollector {
       this.unconfirmed.add(seen.tag);
       return;
     }
-    // Use the findings from the rerun in a fresh process, because only that run records source lines and verifies causes.
+    // Use the findings from the rerun in a fresh process, because only that run records source lines and verifies
+    // causes.
     const { findings, faultCalls, contrast } = confirmed;
     if (faultCalls) Object.assign(defect, { findings, faultCalls, contrast });
     const isShown = (one: Finding) => defect.findings.some((other) => findingTag(other) === findingTag(one));
@@ -231,12 +232,14 @@ export class DefectCollector {
   }
 
   /**
-   * Shrinking keeps a violation's tag, so it cannot remove a fault that the tag merely names. This runs the schedule without each
-   * fault. If the same jobs are harmed in the same way, it reports that run's cause instead, and returns true.
+   * Shrinking keeps a violation's tag, so it cannot remove a fault that the tag merely names. This runs the schedule
+   * without each fault. If the same jobs are harmed in the same way, it reports that run's cause instead, and returns
+   * true.
    */
   private async renameAfterControl(seen: Found): Promise<boolean> {
     const { play, keepsSchedules, accepts } = this.options;
-    // A history cannot show whether the lock compared the timestamp in its key, so a run without the clock fault decides.
+    // A history cannot show whether the lock compared the timestamp in its key, so a run without the clock fault
+    // decides.
     const needsControl = !hasProvenCause(seen) || seen.tag === "exclusion: worker's clock";
     if (seen.kind !== "violation" || keepsSchedules || accepts || !needsControl) return false;
     for (const schedule of withoutEachFault(seen.schedule)) {
@@ -275,8 +278,8 @@ export class DefectCollector {
   }
 
   /**
-   * Queues schedules that make each unsafe command from a warning race with another worker. Fewer are queued if this schedule is
-   * itself such a follow-up, because it repeats the original warning.
+   * Queues schedules that make each unsafe command from a warning race with another worker. Fewer are queued if this
+   * schedule is itself such a follow-up, because it repeats the original warning.
    */
   aimAtWarnings(schedule: Schedule, { targets }: ScheduleOutcome, isProvocation: boolean): void {
     for (const [tag, target] of Object.entries(targets)) {
@@ -289,7 +292,10 @@ export class DefectCollector {
     }
   }
 
-  /** Plans follow-up schedules that add a competing acquire wherever the lock behaved suspiciously, to try to break mutual exclusion. */
+  /**
+   * Plans follow-up schedules that add a competing acquire wherever the lock behaved suspiciously, to try to break
+   * mutual exclusion.
+   */
   planProvocations(schedule: Schedule, outcome: ScheduleOutcome, random: RandomStream): void {
     for (const cause of causesOf(schedule, outcome)) {
       const name = nameOf(cause);
@@ -311,7 +317,8 @@ export class DefectCollector {
       if (this.all.some((defect) => !defect.inherent && isCoveredByDefect(seen, defect))) continue;
       const small =
         this.options.keepsSchedules || this.options.isBrief ? seen : await this.shrinkInTime(seen, this.finderOf(seen));
-      // If a free lock was refused, rerun the schedule to find out whether leftover state caused the refusal, and for how long.
+      // If a free lock was refused, rerun the schedule to find out whether leftover state caused the refusal, and for
+      // how long.
       const isRefusal = seen.tag === "linearizability: refused while free" && !this.options.isBrief;
       const { tag, schedule, findings } =
         (isRefusal && (await this.finderOf(seen, this.options.confirm)(small.schedule))) || small;
@@ -320,7 +327,9 @@ export class DefectCollector {
     return examples;
   }
 
-  /** Returns a message if a violation could not be reproduced in a fresh process, which makes the search inconclusive. */
+  /**
+   * Returns a message if a violation could not be reproduced in a fresh process, which makes the search inconclusive.
+   */
   doubt(): string | undefined {
     const tag = [...this.unconfirmed].find((one) => !this.reported.has(nameOf({ kind: "violation", tag: one })));
     return (
@@ -358,8 +367,8 @@ function withConsequences(defect: Defect, { findings, schedule }: FindingGroup):
 }
 
 /**
- * True if a shrunk schedule is as convincing as the original. A late write is weaker evidence than two concurrent holders, so it may
- * replace them only if the schedule gets shorter.
+ * True if a shrunk schedule is as convincing as the original. A late write is weaker evidence than two concurrent
+ * holders, so it may replace them only if the schedule gets shorter.
  */
 function showsAsMuch(smaller: FindingGroup, first: FindingGroup): boolean {
   const has = ({ findings }: FindingGroup, name: string) => findings.some(({ check }) => check === name);
@@ -377,8 +386,8 @@ const isBetter = (one: Defect, other: Defect): boolean =>
   (other.needsExactTiming || describeScheduleSteps(one.schedule).length < describeScheduleSteps(other.schedule).length);
 
 /**
- * Ranks failing schedules so that the simplest is reported first. A worker pause ranks later, because its replay on a busy machine
- * may be inconclusive.
+ * Ranks failing schedules so that the simplest is reported first. A worker pause ranks later, because its replay on a
+ * busy machine may be inconclusive.
  */
 const rankOf = ({ schedule }: FindingGroup): number =>
   Number(schedule.faults.some(isRealFault)) +

@@ -9,7 +9,10 @@ await serve({ watches: "call" }, async () => {
 /** The warning that ioredis prints if a client has no error listener. The search causes such errors on purpose. */
 const OF_BROKEN_CONNECTION = "[ioredis] Unhandled error event:";
 
-/** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown, without their stacks. */
+/**
+ * A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown, without
+ * their stacks.
+ */
 function limitErrorOutput(): void {
   const write = process.stderr.write.bind(process.stderr);
   let left = 3;

@@ -26,15 +26,17 @@ export interface ExploreOptions
       SearchOptions,
       "seed" | "budget" | "skipFaults" | "isBrief" | "hasKnownFindings" | "onProgress" | "onDefects"
     > {
-  /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
+  /**
+   * How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start.
+   */
   cores?: number | undefined;
   /** True to resolve with the confirmed defects, if there are any, when the signal ends the search. */
   keepsDefectsOnAbort?: boolean | undefined;
   /** The defect that an emitted regression test looks for, and the schedule that once reproduced it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
   /**
-   * Called if a plain acquire and release fail in the simulation, to tell a broken lock from a simulator limitation. Resolves with
-   * true if they fail on real processes too, and throws if the lock cannot work at all.
+   * Called if a plain acquire and release fail in the simulation, to tell a broken lock from a simulator limitation.
+   * Resolves with true if they fail on real processes too, and throws if the lock cannot work at all.
    */
   failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
@@ -119,7 +121,8 @@ async function searchAndMeasure(
       async confirm(schedule) {
         confirmer ??= start(options);
         await confirmer.call("load", subject, known?.defect.tag);
-        // Record source lines and test causes only for the user's locks. A built-in lock is bundled, and the user would not edit it.
+        // Record source lines and test causes only for the user's locks. A built-in lock is bundled, and the user would
+        // not edit it.
         return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
@@ -197,8 +200,8 @@ export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, o
 }
 
 /**
- * Counts a lock's commands, round trips and sleeps per call. Uses a fresh process, so that state left by a search cannot affect
- * them.
+ * Counts a lock's commands, round trips and sleeps per call. Uses a fresh process, so that state left by a search
+ * cannot affect them.
  */
 export async function countLockCallCosts(
   subject: LockUnderSearch,

@@ -8,7 +8,9 @@ import {
 } from "./faults.ts";
 import { JUST_OVER_TTL_MS, type Schedule } from "./schedule.ts";
 
-/** The first worker to acquire the lock in the `contentionSchedule`, and the Redis commands that it sends for that job. */
+/**
+ * The first worker to acquire the lock in the `contentionSchedule`, and the Redis commands that it sends for that job.
+ */
 export interface FirstLockHolder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
@@ -16,7 +18,10 @@ export interface FirstLockHolder {
   longestTtlMs: number;
   /** True if an acquire was seen to take several steps, with different commands or different keys. */
   acquiresInSteps?: boolean | undefined;
-  /** The first worker that asks for the lock while it is held, and the commands that it sends before it gives up or waits. */
+  /**
+   * The first worker that asks for the lock while it is held, and the commands that it sends before it gives up or
+   * waits.
+   */
   rival?: Pick<FirstLockHolder, "worker" | "commands"> | undefined;
 }
 
@@ -59,8 +64,8 @@ export function withFaultsAtCommands(holder: FirstLockHolder, schedule: Schedule
   });
 }
 
-// Each fault lasts slightly longer than the lock's TTL. All can be written in the fault language, so that a schedule also runs on
-// real processes and in a generated test.
+// Each fault lasts slightly longer than the lock's TTL. All can be written in the fault language, so that a schedule
+// also runs on real processes and in a generated test.
 
 const forMs = JUST_OVER_TTL_MS;
 
@@ -68,7 +73,8 @@ function faultsAtCommand(
   { command, nth, next, atMs }: NumberedCommand,
   { worker, commands }: FirstLockHolder,
 ): Record<string, Fault[]> {
-  // A delay ends when its fault does, so a fault for a command late in the round must start shortly before that command.
+  // A delay ends when its fault does, so a fault for a command late in the round must start shortly before that
+  // command.
   const fromMs = atMs + forMs < COMMAND_FAULT_WINDOW_MS ? 0 : atMs - MAX_GAP_WITHIN_CALL_MS;
   const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
   const inProxy = (...names: (typeof PROXY_FAULTS)[number][]): Fault[] =>
@@ -81,8 +87,8 @@ function faultsAtCommand(
     "worker-kill": beforeNext({ name: "worker-kill", worker, when }),
     "delay-reply": inProxy("delay-reply"),
     "delay-request": inProxy("delay-request"),
-    // A reset and an error reply both keep the command from Redis. Use the error, which the lock must handle: after a reset, its
-    // client just resends.
+    // A reset and an error reply both keep the command from Redis. Use the error, which the lock must handle: after a
+    // reset, its client just resends.
     reset: inProxy("error-reply"),
     "lose-reply": inProxy("lose-reply", "reset-after-apply"),
     "worker-clock": beforeNext(clockStep(forMs), clockStep(-forMs)),
@@ -90,8 +96,8 @@ function faultsAtCommand(
 }
 
 /**
- * Faults that are timed just before or after a lock call. They cannot trigger on a command, because rivals' commands would count
- * too.
+ * Faults that are timed just before or after a lock call. They cannot trigger on a command, because rivals' commands
+ * would count too.
  */
 function faultsAtCall(
   { atMs, next }: NumberedCommand,

@@ -23,7 +23,10 @@ export const majorityServerRange = (nodes: number): ServerRange => ({ from: 1, t
 /** The faults that the proxy applies to a single Redis command. */
 export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
 
-/** A fault as text, both in the fault language and as an English sentence. Generated regression tests store faults in this form. */
+/**
+ * A fault as text, both in the fault language and as an English sentence. Generated regression tests store faults in
+ * this form.
+ */
 export interface SerializedFault {
   plan: string;
   told: string;
@@ -39,8 +42,8 @@ export type Fault =
   | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
   | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
   /**
-   * Holds one reply until `forMs` after `command.fromMs`. This is too brief to be a fault, and only orders two jobs. `meanwhile` is a
-   * clause that says what the other job does.
+   * Holds one reply until `forMs` after `command.fromMs`. This is too brief to be a fault, and only orders two jobs.
+   * `meanwhile` is a clause that says what the other job does.
    */
   | { name: "pause-between"; worker: number; command: FaultTargetCommand; forMs: number; meanwhile: string }
   | { name: "redis-script-flush"; when: FaultStart }
@@ -57,19 +60,26 @@ export const nthCommand = (nth: number, names: string, fromMs = 0): FaultTargetC
 
 export const formatMsAsSeconds = (ms: number): string => `${ms / 1_000} s`;
 
-/** How long a fault aimed at one Redis command stays armed. If it dropped a reply, the connection is reset when this time ends. */
+/**
+ * How long a fault aimed at one Redis command stays armed. If it dropped a reply, the connection is reset when this
+ * time ends.
+ */
 export const COMMAND_FAULT_WINDOW_MS = 3_000;
 
 /** How long a fault must stay active, including the time that it waits for the Redis command it targets. */
 function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
-  // Keep the fault active for longer than the delay that it injects, because ending the fault releases the delayed message.
+  // Keep the fault active for longer than the delay that it injects, because ending the fault releases the delayed
+  // message.
   if ("command" in fault && fault.name !== "pause-between")
     return fault.forMs < COMMAND_FAULT_WINDOW_MS ? COMMAND_FAULT_WINDOW_MS : COMMAND_FAULT_WINDOW_MS + fault.forMs;
   if (fault.name === "redis-failover") return fault.lagMs + 100;
   return "forMs" in fault ? fault.forMs : 0;
 }
 
-/** The shortest round into which a fault fits. 0 for a fault given as text, whose schedule already has a long enough round. */
+/**
+ * The shortest round into which a fault fits. 0 for a fault given as text, whose schedule already has a long enough
+ * round.
+ */
 export function minRoundMsForFault(fault: Fault): number {
   if (fault.name === "written") return 0;
   const startMs = "command" in fault ? fault.command.fromMs : findEarliestMs(fault.when);

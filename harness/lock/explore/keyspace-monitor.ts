@@ -1,5 +1,5 @@
-// Tracks what a lock stores, by reading the simulated Redis after each write. Unlike inferring state from the command trace, this
-// also covers lists, streams and counters.
+// Tracks what a lock stores, by reading the simulated Redis after each write. Unlike inferring state from the command
+// trace, this also covers lists, streams and counters.
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { CommandEvent } from "../../history/trace-events.ts";
@@ -104,7 +104,10 @@ export class KeyspaceMonitor {
   }
 }
 
-/** Deletes a Redis item that was found in an earlier run of the same schedule. The trace attributes the command to Holdfast. */
+/**
+ * Deletes a Redis item that was found in an earlier run of the same schedule. The trace attributes the command to
+ * Holdfast.
+ */
 export function removeRedisItem(world: VirtualWorld, { kind, member, written }: StoredRedisItem): void {
   const { node, db = 0, physicalKey } = written.detail;
   const ignore = (): void => {};

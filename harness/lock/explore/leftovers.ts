@@ -1,4 +1,5 @@
-// What the calls of a schedule leave behind: items in Redis, commands that still recur, and errors that a process may remember.
+// What the calls of a schedule leave behind: items in Redis, commands that still recur, and errors that a process may
+// remember.
 import { memoizePerObject } from "../../core/collections.ts";
 import { faultWindows, loadStartNs, type TimeSpan } from "../../history/fault-windows.ts";
 import type { JobExecution } from "../../history/round-index.ts";
@@ -23,11 +24,17 @@ export interface LeftoverRedisItem extends StoredRedisItem {
   shape: string;
 }
 
-/** State that a schedule left behind, named so that it is comparable across schedules. Times are relative to the start of the load. */
+/**
+ * State that a schedule left behind, named so that it is comparable across schedules. Times are relative to the start
+ * of the load.
+ */
 export interface LingeringLockState {
   name: string;
   atMs: number;
-  /** The earliest time at which this leftover state existed and all faults had ended, so that the lock should work again. */
+  /**
+   * The earliest time at which this leftover state existed and all faults had ended, so that the lock should work
+   * again.
+   */
   quietAtMs: number;
   outlastsLease: boolean;
 }

@@ -46,8 +46,8 @@ class Connection {
   readonly parser = new RequestParser();
   readonly unanswered: SentCommand[] = [];
   /**
-   * True once the connection has sent SUBSCRIBE. Replies are then no longer matched to commands, because published messages arrive
-   * among them.
+   * True once the connection has sent SUBSCRIBE. Replies are then no longer matched to commands, because published
+   * messages arrive among them.
    */
   private isSubscribed = false;
   private nowNs = 0;
@@ -75,7 +75,8 @@ export class LockCallSiteRecorder {
   watch({ time, network }: VirtualWorld): void {
     this.calls = new CallSiteTracker(time, network, (socket, packet) => {
       const worker = /^worker:(\d+)$/.exec(findHandle(socket)?.process.name ?? "")?.[1];
-      // Ignore connections that do not start with a RESP array (`*`), because a lock may also talk to servers other than Redis.
+      // Ignore connections that do not start with a RESP array (`*`), because a lock may also talk to servers other
+      // than Redis.
       if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;
       const commands: string[][] = [];
       const { parser, unanswered } = this.connections.getOrInsertComputed(socket, () => new Connection());
@@ -94,8 +95,8 @@ export class LockCallSiteRecorder {
   }
 
   /**
-   * Annotates each traced command with its source location and reply, from the worker's latest matching request. Commands inside a
-   * script get the script call's location.
+   * Annotates each traced command with its source location and reply, from the worker's latest matching request.
+   * Commands inside a script get the script call's location.
    */
   addPlaces(events: readonly HistoryEvent[]): void {
     const ofScripts = new Map<number, string | undefined>();
@@ -110,7 +111,8 @@ export class LockCallSiteRecorder {
       const underWay = this.sent.filter(
         (one) => one.atNs <= event.atNs && event.atNs <= (one.repliedAtNs ?? 0) && isTraced(one, detail),
       );
-      // Attach a reply only if all identical commands in flight got the same one, because their replies cannot be told apart.
+      // Attach a reply only if all identical commands in flight got the same one, because their replies cannot be told
+      // apart.
       const [reply, different] = new Set(underWay.map((one) => one.reply));
       if (detail.client !== "lua" && reply && !different) Object.assign(detail, { reply });
     }
@@ -141,7 +143,10 @@ export class LockCallSiteRecorder {
     }
   }
 
-  /** Finds the command and source line that a fault hit. Undefined if the fault targets no command, or that command was never sent. */
+  /**
+   * Finds the command and source line that a fault hit. Undefined if the fault targets no command, or that command was
+   * never sent.
+   */
   findCall(
     { name, targets, parameters, trigger }: PlannedFault,
     events: readonly HistoryEvent[],

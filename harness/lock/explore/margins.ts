@@ -8,8 +8,8 @@ import { jobAt, RENEW_EVERY_MS, type Schedule, TTL_MS } from "./schedule.ts";
 export type ToleranceMargin = ExploreResult["margins"][number];
 
 /**
- * The fault lengths to try. Tolerance is not monotonic: a lock may safely reject a reply that is 3 s late, yet accept one that
- * leaves only 50 ms of its lease.
+ * The fault lengths to try. Tolerance is not monotonic: a lock may safely reject a reply that is 3 s late, yet accept
+ * one that leaves only 50 ms of its lease.
  */
 const LENGTHS_MS = [1_150, 1_200, 1_300, 3_000];
 const LONGEST_MS = 3_000;
@@ -41,8 +41,8 @@ export interface FaultToleranceInput {
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
   /**
-   * The failing schedules that the search found. The report must not claim that the lock tolerates a fault which broke it in one of
-   * them.
+   * The failing schedules that the search found. The report must not claim that the lock tolerates a fault which broke
+   * it in one of them.
    */
   broken?: readonly Schedule[] | undefined;
   /** True if the lock fails even without a fault. */
@@ -127,8 +127,8 @@ const askedFor = (forMs: number, renewal: FaultToleranceInput["renewal"]): Sched
 });
 
 /**
- * Finds the smallest size of each fault that breaks the lock at any injection time, even if no lock could prevent it. A lock that
- * fails without faults has no margins.
+ * Finds the smallest size of each fault that breaks the lock at any injection time, even if no lock could prevent it. A
+ * lock that fails without faults has no margins.
  * @param breaks runs a schedule, and says whether anything went wrong in it
  * @param isTimeOver once it returns true, the remaining margins are skipped
  */
@@ -160,8 +160,8 @@ export async function findToleranceMargins(
 }
 
 /**
- * Varies the fault size in a failing schedule whose only fault is the one being measured. The search may have found a worse
- * injection time for it.
+ * Varies the fault size in a failing schedule whose only fault is the one being measured. The search may have found a
+ * worse injection time for it.
  */
 function variedFinding(schedule: Schedule, name: string): Pick<VariedFault, "schedules" | "lengthsMs"> | undefined {
   const [fault, ...others] = schedule.faults;

@@ -34,8 +34,8 @@ export interface ScheduleOutcome extends Omit<ExecutedSchedule, "round" | "lefto
   /** The names of the commands that the lock sent. */
   commands: string[];
   /**
-   * For each kind of finding, the times at which a follow-up schedule should add a competing acquire, to try to break mutual
-   * exclusion.
+   * For each kind of finding, the times at which a follow-up schedule should add a competing acquire, to try to break
+   * mutual exclusion.
    */
   moments: Record<string, SuspiciousMoment[]>;
   /** By warning tag: the Redis command that caused the warning, if any. */
@@ -86,7 +86,10 @@ export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Pro
   };
 }
 
-/** Warns of a fixed TTL below one second. A job that outlasts its TTL does not fail the search, so no check reports this mistake. */
+/**
+ * Warns of a fixed TTL below one second. A job that outlasts its TTL does not fail the search, so no check reports this
+ * mistake.
+ */
 function warnOfShortLease({ chosenTtlMs, capabilities }: LockRound, renewal: LockCapabilities["renewal"]): Warning[] {
   if (!chosenTtlMs || chosenTtlMs >= 1_000 || capabilities.keepsTtl || renewal !== "none") return [];
   return [
@@ -102,14 +105,20 @@ export const withRenewalMode = (lock: ScenarioLock, renewal: ObservedLockBehavio
   capabilities: { ...lock.capabilities, renewal },
 });
 
-/** Explains that the search is inconclusive if every release failed, since a lock that never frees its key is barely tested. */
+/**
+ * Explains that the search is inconclusive if every release failed, since a lock that never frees its key is barely
+ * tested.
+ */
 export function whyInconclusive({ index }: LockRound): string | undefined {
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
   if (releases.length === 0 || releases.some(({ error }) => error === undefined)) return undefined;
   return `Every release of the lock failed, even without faults: ${releases[0]!.error}`;
 }
 
-/** Runs one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
+/**
+ * Runs one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a
+ * loss.
+ */
 async function observeRenewal(
   lock: ScenarioLock,
   play: SchedulePlayer,
@@ -168,8 +177,8 @@ function acquiresInSteps(round: LockRound): boolean {
 }
 
 /**
- * Chooses when a competing acquire is most likely to turn a finding into a violation: when the holder's lease ends, or else at the
- * finding's last two events.
+ * Chooses when a competing acquire is most likely to turn a finding into a violation: when the holder's lease ends, or
+ * else at the finding's last two events.
  */
 function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
   const startNs = loadStartNs(indexRoundEvents(round));

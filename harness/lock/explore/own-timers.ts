@@ -28,8 +28,8 @@ const MAX_TRACED = 200;
 const MAX_FOLLOWED = 12;
 
 /**
- * Ignore timers in Node, Holdfast and Redis clients. A client timeout ends in an error, and the search already injects one at every
- * command.
+ * Ignore timers in Node, Holdfast and Redis clients. A client timeout ends in an error, and the search already injects
+ * one at every command.
  */
 const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|redis\d*)[/\\]/;
 
@@ -71,8 +71,8 @@ export class LongTimerTestPlanner {
     // Skip schedules with a custom TTL, in which every timer derived from the TTL would look new.
     if (schedule.ttlMs !== undefined) return [];
     return timers.flatMap((timer) => {
-      // Identify a timer by its source line and rough length, because one line may set many lengths: with jitter, with a backoff, or
-      // in a helper such as `sleep`.
+      // Identify a timer by its source line and rough length, because one line may set many lengths: with jitter, with
+      // a backoff, or in a helper such as `sleep`.
       const name = `${timer.place} ${Math.round(Math.log2(timer.forMs))}`;
       if (this.known.has(name)) return [];
       this.known.add(name);
@@ -91,16 +91,16 @@ export class LongTimerTestPlanner {
 }
 
 /**
- * Extends a schedule so that rivals hold the key when a timer fires. In one variant Redis is unreachable until then, so that a
- * timeout expires.
+ * Extends a schedule so that rivals hold the key when a timer fires. In one variant Redis is unreachable until then, so
+ * that a timeout expires.
  */
 function untilItFires(schedule: Schedule, { worker, atMs, forMs }: LockTimer, servers: ServerRange): Schedule[] {
   const jobs = schedule.jobs.filter((job, index) => index === 0 || job.atMs <= atMs);
   const past = { ...schedule, jobs, ownTimerMs: Math.max(forMs, schedule.ownTimerMs ?? 0) };
   const { key } = jobs[0]!;
   const firesMs = atMs + forMs;
-  // Add two competing jobs just before the timer fires, so that one goes to another worker. Add a third afterwards, when a late
-  // command may have freed the key.
+  // Add two competing jobs just before the timer fires, so that one goes to another worker. Add a third afterwards,
+  // when a late command may have freed the key.
   const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
   const fromMs = Math.max(0, atMs - MAX_GAP_WITHIN_CALL_MS);
   const cut: Fault = { name: "partition", worker, servers, when: faultStartAt(fromMs), forMs: firesMs + 300 - fromMs };

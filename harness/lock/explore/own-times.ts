@@ -14,7 +14,10 @@ export interface LockTimings {
   leaseMs: number;
   /** The longest wait for this lock that is still fast to simulate. It is shorter for a lock that retries often. */
   longestWaitMs: number;
-  /** How long a worker waited for a taken key, when it last tried, and whether it then gave up. Absent: the lock never waits. */
+  /**
+   * How long a worker waited for a taken key, when it last tried, and whether it then gave up. Absent: the lock never
+   * waits.
+   */
   wait?: { forMs: number; lastTryAfterMs: number; hasGivenUp: boolean } | undefined;
   /** The mean time between a waiter's commands. */
   tryIntervalMs?: number | undefined;
@@ -30,7 +33,10 @@ const AT_ONCE_MS = 50;
 const MOST_TRIES = 3_000;
 /** The longest lease whose renewals the search tests. */
 const LONGEST_RENEWED_MS = 3_600_000;
-/** The first hold time used to measure an acquire timeout. Most locks give up sooner, so longer probes are rarely needed. */
+/**
+ * The first hold time used to measure an acquire timeout. Most locks give up sooner, so longer probes are rarely
+ * needed.
+ */
 const FIRST_HOLD_MS = 7_000;
 /** The delay between the holder's acquire and its rival's. */
 export const COMPETING_ACQUIRE_AT_MS = 100;
@@ -46,7 +52,10 @@ export async function observeLockTimings(contended: LockRound, play: SchedulePla
   return { ...times, jobRetryMs, replyTimeoutMs: await measureReplyTimeoutMs(play) };
 }
 
-/** A probe schedule for measuring a lock's timeouts: a single job, which is not redelivered even during the longest Redis outage. */
+/**
+ * A probe schedule for measuring a lock's timeouts: a single job, which is not redelivered even during the longest
+ * Redis outage.
+ */
 const ALONE: Schedule = {
   workers: 1,
   jobs: [jobAt(0, 50)],
@@ -121,20 +130,21 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
 }
 
 /**
- * A schedule in which one worker holds the lock within its lease, and another requests it once. The refused job is redelivered only
- * at the end.
+ * A schedule in which one worker holds the lock within its lease, and another requests it once. The refused job is
+ * redelivered only at the end.
  */
 export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
   const jobs = [jobAt(0, holdMs), jobAt(COMPETING_ACQUIRE_AT_MS, 100), ...late];
-  // The number of workers is constant, so that a waiter with random backoff draws the same delays in each of these schedules.
+  // The number of workers is constant, so that a waiter with random backoff draws the same delays in each of these
+  // schedules.
   return { workers: 3, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
 }
 
 /**
- * A Redis outage that exhausts the client's retries, so that the lock sees a connection error. One job runs beforehand to identify
- * the lock's key.
+ * A Redis outage that exhausts the client's retries, so that the lock sees a connection error. One job runs beforehand
+ * to identify the lock's key.
  */
 const LONG_OUTAGE: Schedule = {
   workers: 1,
@@ -162,7 +172,8 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
     yield { ...usual, jobs: [jobAt(0, 300), jobAt(COMPETING_ACQUIRE_AT_MS, 100)], faults: [death] };
   }
   if (wait?.hasGivenUp) {
-    // The key is freed after the waiter has given up. A third job arrives once a stray retry has had time to take the key.
+    // The key is freed after the waiter has given up. A third job arrives once a stray retry has had time to take the
+    // key.
     const holdMs = COMPETING_ACQUIRE_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
     for (const afterMs of [300, holdMs]) yield waiterSchedule(holdMs, holdMs + afterMs);
   }
@@ -183,7 +194,8 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
     const forMs = Math.ceil(2.1 * leaseMs);
     const long = { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
     yield long;
-    // Fail the second renewal with an error reply. The first must succeed, so that the checks can see that the lock renews itself.
+    // Fail the second renewal with an error reply. The first must succeed, so that the checks can see that the lock
+    // renews itself.
     const command = nthCommand(2, "EVAL|PEXPIRE|EXPIRE|SET", COMPETING_ACQUIRE_AT_MS);
     yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: 2 * leaseMs, command }] };
   }

@@ -87,8 +87,8 @@ export interface ExecutedSchedule {
   warnings: readonly Finding[];
   broke: boolean;
   /**
-   * Whether each lock property passed, failed or was not tested in this schedule. The search merges these results over all
-   * schedules.
+   * Whether each lock property passed, failed or was not tested in this schedule. The search merges these results over
+   * all schedules.
    */
   properties: Property[];
   leftOut: string[];
@@ -141,8 +141,8 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
     checks ??= loadCustomChecks(plan);
     await checks;
     const { areTimersExact } = schedule;
-    // Track timers only for the user's locks. A built-in lock is bundled with the worker's code, so their timers cannot be told
-    // apart.
+    // Track timers only for the user's locks. A built-in lock is bundled with the worker's code, so their timers cannot
+    // be told apart.
     const timers = subject.lock.family === "own" && !schedule.judgesOnlyGrants ? new TimerMonitor() : undefined;
     const keyspace = new KeyspaceMonitor();
     const onWorld = (world: VirtualWorld) => {

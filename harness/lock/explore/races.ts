@@ -1,16 +1,19 @@
-// Schedules for race conditions that need no fault: a lock call interleaves with a call of another worker, or of another job in its process.
+// Schedules for race conditions that need no fault: a lock call interleaves with a call of another worker, or of
+// another job in its process.
 import { type Fault, type FaultTargetCommand, nthCommand } from "./faults.ts";
 import { type FirstLockHolder, MAX_GAP_WITHIN_CALL_MS, numberCommandOccurrences } from "./faults-at-commands.ts";
 import { jobAt, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
 
 const HOLD_MS = 20;
 /**
- * The step by which an acquire is shifted against a release. It is shorter than a round trip, so that the release falls between
- * every two commands of the acquire.
+ * The step by which an acquire is shifted against a release. It is shorter than a round trip, so that the release falls
+ * between every two commands of the acquire.
  */
 const STEP_MS = 0.1;
 const STEPS = 20;
-/** How many seeds to try for simultaneous acquires. A seed determines packet delays and the lock's own random choices. */
+/**
+ * How many seeds to try for simultaneous acquires. A seed determines packet delays and the lock's own random choices.
+ */
 const SEEDS = 12;
 
 /** Short schedules in which workers ask for the lock at the same moment, or just as it is released. */
@@ -26,8 +29,8 @@ export function* raceSchedules({ acquiresInSteps }: FirstLockHolder, usual: Sche
 const OVERTAKE_MS = 20;
 
 /**
- * Holds each reply of a job, while another job of the same process requests the same lock or another one. This exposes state that the
- * jobs share, such as a token or a renewal timer.
+ * Holds each reply of a job, while another job of the same process requests the same lock or another one. This exposes
+ * state that the jobs share, such as a token or a renewal timer.
  */
 export function* sameProcessSchedules(holder: FirstLockHolder, usual: Schedule): Generator<Schedule> {
   const first = usual.jobs[0]!;
@@ -55,12 +58,16 @@ export function* sameProcessSchedules(holder: FirstLockHolder, usual: Schedule):
 const HAND_OVER_STEP_MS = 50;
 /** A lock that retries without a pause sends many commands, but they repeat. */
 const MAX_RIVAL_STEPS = 4;
-/** A redelivered job would wake a waiter that missed the release, so redelivery waits for longer than an acquire may take. */
+/**
+ * A redelivered job would wake a waiter that missed the release, so redelivery waits for longer than an acquire may
+ * take.
+ */
 const LATE_REDELIVERY_MS = 10_000;
 
 /**
- * Holds each reply to a worker that finds the lock taken, while the holder releases it. This exposes a missed notification. A second
- * schedule also holds the next reply while a third worker acquires, which exposes a decision that rests on the lock being free.
+ * Holds each reply to a worker that finds the lock taken, while the holder releases it. This exposes a missed
+ * notification. A second schedule also holds the next reply while a third worker acquires, which exposes a decision
+ * that rests on the lock being free.
  */
 export function* handOverSchedules({ rival }: FirstLockHolder, usual: Schedule): Generator<Schedule> {
   if (!rival) return;
@@ -71,7 +78,8 @@ export function* handOverSchedules({ rival }: FirstLockHolder, usual: Schedule):
     forMs,
     meanwhile,
   });
-  // The rival asks at step 1, and the holder releases at step 2. The rival continues at step 3, and the third worker asks at step 4.
+  // The rival asks at step 1, and the holder releases at step 2. The rival continues at step 3, and the third worker
+  // asks at step 4.
   const jobs = [jobAt(0, 2 * HAND_OVER_STEP_MS), jobAt(HAND_OVER_STEP_MS, HOLD_MS)];
   const continuesMs = 3 * HAND_OVER_STEP_MS;
   const third = jobAt(4 * HAND_OVER_STEP_MS, 4 * HAND_OVER_STEP_MS);

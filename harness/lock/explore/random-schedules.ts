@@ -70,8 +70,8 @@ export interface SuspiciousMoment {
 }
 
 /**
- * Builds schedule variants that could turn a suspicious command into a violation. Each adds competing acquires right after the
- * command, plus a longer job, a worker crash, or a delay of the command past its lease.
+ * Builds schedule variants that could turn a suspicious command into a violation. Each adds competing acquires right
+ * after the command, plus a longer job, a worker crash, or a delay of the command past its lease.
  */
 export function followUpSchedules(schedule: Schedule, moment: SuspiciousMoment, random: RandomStream): Schedule[] {
   const { atMs, holders, sent } = moment;
@@ -108,8 +108,8 @@ const drawRenewedJob = (random: RandomStream): ScenarioJob =>
   random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);
 
 /**
- * The faults that apply to a lock. A quorum lock also gets partitions and latency, since one late reply does not delay it. Only a
- * single server has a replica to fail over to.
+ * The faults that apply to a lock. A quorum lock also gets partitions and latency, since one late reply does not delay
+ * it. Only a single server has a replica to fail over to.
  */
 export const listApplicableFaults = ({
   capabilities: { nodes },
@@ -122,7 +122,10 @@ export const listApplicableFaults = ({
 /** Commands by which most locks acquire, read, release and renew. `EVAL` stands for scripts sent by their hash, too. */
 const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
 
-/** Drops command names that the lock never sent, which would confuse the fault's description. Keeps all if it sent none of them. */
+/**
+ * Drops command names that the lock never sent, which would confuse the fault's description. Keeps all if it sent none
+ * of them.
+ */
 const onlySent = (names: string, sent: readonly string[]): string =>
   names
     .split("|")
@@ -137,7 +140,8 @@ export function drawRandomFault(
 ): Fault {
   const { commands, capabilities } = lock;
   const nth = random.whole(1, 4);
-  // Start the fault 30 ms before a possible job arrival. If both coincided, their order on real processes would be random.
+  // Start the fault 30 ms before a possible job arrival. If both coincided, their order on real processes would be
+  // random.
   const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
   const isKnown = commands.length > 0 && random.float() < 0.5;
   const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
@@ -178,8 +182,8 @@ export function drawRandomFault(
     if (isKnown && random.float() < 0.5) return { command: names, nth };
     if (random.float() < 0.4) return faultStartAt(atMs);
     const event = random.pick(["grant", "release", "effect"] as const);
-    // Only a worker's pause or kill can start exactly at an event. Other faults get a delay, because they would precede the worker's
-    // next command in virtual time, but follow it on real processes.
+    // Only a worker's pause or kill can start exactly at an event. Other faults get a delay, because they would precede
+    // the worker's next command in virtual time, but follow it on real processes.
     const stopsItself = name === "worker-stop" || name === "worker-kill";
     return { event, nth, afterMs: random.pick(stopsItself ? [0, 0, 20, 150] : [10, 10, 30, 150]) };
   }

@@ -1,5 +1,5 @@
-// Tests whether a lock that fails open starts locking again. Accepting that it fails open during an outage must not excuse a flag
-// such as `isRedisDown` that is never reset.
+// Tests whether a lock that fails open starts locking again. Accepting that it fails open during an outage must not
+// excuse a flag such as `isRedisDown` that is never reset.
 import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
 import { MAX_RECOVERY_MS } from "../checks/incidents.ts";
 import { type Fault, type FaultTargetCommand, faultStartAt, nthCommand } from "./faults.ts";
@@ -20,8 +20,8 @@ const ERROR_REPLY = errorReplyTo(nthCommand(1, "EVAL|SET|SETNX", FAULT_AT_MS));
 const OUTAGE: Fault = { name: "redis-kill", forMs: LONGEST_OUTAGE_MS, when: faultStartAt(FAULT_AT_MS) };
 
 /**
- * Generates schedules in which Redis fails during an acquire, a renewal or a release, because any of their error handlers can set
- * such a flag. The last job comes long after Redis has recovered.
+ * Generates schedules in which Redis fails during an acquire, a renewal or a release, because any of their error
+ * handlers can set such a flag. The last job comes long after Redis has recovered.
  * @param usual the fault-free schedule whose first job sent the holder's commands
  */
 export function recoverySchedules(holder: FirstLockHolder | undefined, usual: Schedule): Schedule[] {
@@ -35,7 +35,8 @@ export function recoverySchedules(holder: FirstLockHolder | undefined, usual: Sc
     judgesOnlyGrants: true,
   });
   const beforeAndDuring = [jobAt(0, 50), jobAt(FAULT_AT_MS + 200, 50, "k2")];
-  // The first command is skipped: `ERROR_REPLY` hits it in a second job, after the first job has identified the lock's key.
+  // The first command is skipped: `ERROR_REPLY` hits it in a second job, after the first job has identified the lock's
+  // key.
   const laterCommands = holder ? numberCommandOccurrences(holder).slice(1) : [];
   return [
     withLateJob(beforeAndDuring, ERROR_REPLY),

@@ -9,8 +9,8 @@ const MAX_FOLLOWED = 24;
 const GAP_MS = 100;
 
 /**
- * Finds leftover state that a fault-free run does not produce. The first schedule that leaves each kind is extended to use the lock
- * again.
+ * Finds leftover state that a fault-free run does not produce. The first schedule that leaves each kind is extended to
+ * use the lock again.
  */
 export class LeftoverStateTestPlanner {
   private known: Set<string> | undefined;
@@ -25,8 +25,8 @@ export class LeftoverStateTestPlanner {
   }
 
   /**
-   * Returns schedules that use the lock again, if this one left a new kind of state behind. The first call defines what is normal,
-   * so its schedule must have no faults.
+   * Returns schedules that use the lock again, if this one left a new kind of state behind. The first call defines what
+   * is normal, so its schedule must have no faults.
    */
   follow(schedule: Schedule, aftereffects: readonly LingeringLockState[]): Schedule[] {
     this.known ??= new Set(aftereffects.map(({ name }) => name));
@@ -38,7 +38,10 @@ export class LeftoverStateTestPlanner {
     return [this.withReuse(schedule, news), ...(alone ? [this.withReuseAlone(schedule, news)] : [])];
   }
 
-  /** Says, for the report's list of untested cases, if the lock left more kinds of state behind than the search could follow up. */
+  /**
+   * Says, for the report's list of untested cases, if the lock left more kinds of state behind than the search could
+   * follow up.
+   */
   listUnfollowed(): string[] {
     return this.differences > MAX_FOLLOWED
       ? [`using the lock again after more than ${MAX_FOLLOWED} kinds of leftover`]
@@ -46,8 +49,8 @@ export class LeftoverStateTestPlanner {
   }
 
   /**
-   * One worker is hit by the fault, and uses the lock again once its key has expired. If its process still believes that it holds
-   * the lock, other workers would hide that by taking its jobs.
+   * One worker is hit by the fault, and uses the lock again once its key has expired. If its process still believes
+   * that it holds the lock, other workers would hide that by taking its jobs.
    */
   private withReuseAlone(schedule: Schedule, news: readonly LingeringLockState[]): Schedule {
     const { leaseMs = TTL_MS, longestWaitMs = TTL_MS } = this.ownTimes ?? {};
@@ -61,7 +64,10 @@ export class LeftoverStateTestPlanner {
     );
   }
 
-  /** After the faults, each worker acquires, holds and releases the lock. The queue gives a job to the worker that has been idle longest. */
+  /**
+   * After the faults, each worker acquires, holds and releases the lock. The queue gives a job to the worker that has
+   * been idle longest.
+   */
   private withReuse(schedule: Schedule, news: readonly LingeringLockState[]): Schedule {
     const past = schedule.jobs.filter((job, index) => index === 0 || news.some(({ atMs }) => job.atMs <= atMs));
     const startMs =
@@ -70,8 +76,8 @@ export class LeftoverStateTestPlanner {
     const reuses = Array.from({ length: schedule.workers }, (_, index) =>
       jobAt(startMs + index * stepMs, this.holdMs, past[0]!.key),
     );
-    // If a leftover key outlasts its TTL, extend the schedule by two TTLs, because the checks report a blocked acquire only one TTL
-    // after the previous lease has ended.
+    // If a leftover key outlasts its TTL, extend the schedule by two TTLs, because the checks report a blocked acquire
+    // only one TTL after the previous lease has ended.
     const { leaseMs = TTL_MS, longestWaitMs = 0 } = this.ownTimes ?? {};
     const waitMs = news.some(({ outlastsLease }) => outlastsLease) && leaseMs <= longestWaitMs ? 2 * leaseMs : 0;
     const roundMs = Math.ceil(Math.max(schedule.roundMs ?? ROUND_MS, startMs + reuses.length * stepMs + waitMs));

@@ -29,8 +29,8 @@ export class ScheduleRunner {
   }
 
   /**
-   * Runs an uncontended acquire and release twice, because state that outlives a schedule breaks only the next one. Returns the
-   * failure, if any.
+   * Runs an uncontended acquire and release twice, because state that outlives a schedule breaks only the next one.
+   * Returns the failure, if any.
    */
   async tryPlainUse(): Promise<string | undefined> {
     const once = async () => findUncontendedFailure((await this.loaded!.play(UNCONTENDED_SCHEDULE))!.round);

@@ -10,8 +10,8 @@ import { CLIENT_DEFECT_TAG } from "../checks/client-defect.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
-// One bug in a lock can have several symptoms, and the checks do not always see their cause. These rules let the search report the
-// bug once.
+// One bug in a lock can have several symptoms, and the checks do not always see their cause. These rules let the search
+// report the bug once.
 
 /** The findings that share a root cause, and the schedule that produced them. */
 export interface FindingGroup {
@@ -34,13 +34,19 @@ export function isSymptomOfSameBug(seen: FindingGroup, known: FindingGroup): boo
   );
 }
 
-/** True if a warning says nothing that the defect does not. A warning about another mistake stays, even if it has the same check. */
+/**
+ * True if a warning says nothing that the defect does not. A warning about another mistake stays, even if it has the
+ * same check.
+ */
 export const isCoveredByDefect = (warning: FindingGroup, defect: FindingGroup): boolean =>
   defect.findings.some((finding) => beginAlike(rootOf(warning), finding)) ||
   hasFinding(defect, ...reasonsOf(warning)) ||
   hasSameFix(warning, defect);
 
-/** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
+/**
+ * True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the
+ * symptom.
+ */
 export const isCausedByExpiredLease = (seen: FindingGroup): boolean =>
   findingClassOf(rootOf(seen))?.outlivedLease === true || OVERLAP_SYMPTOM_TAGS.includes(seen.tag);
 
@@ -66,13 +72,13 @@ export function hasSameHarm(seen: FindingGroup, other: FindingGroup): boolean {
 function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {
   // Mutual exclusion can fail for several independent reasons, so such a finding is not assumed to be a consequence.
   if (hasRoot(seen, "exclusion")) return false;
-  // A failure without faults cannot follow from a bug that needs a fault. Likewise, a clock bug explains only schedules with a clock
-  // fault.
+  // A failure without faults cannot follow from a bug that needs a fault. Likewise, a clock bug explains only schedules
+  // with a clock fault.
   if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
   if (hasRoot(known, "exclusion: worker's clock") && !hasFault(seen, "worker-clock")) return false;
   if (hasFinding(known, seen.tag, ...reasonsOf(seen))) return true;
-  // A known bug that needs no fault can appear in any schedule. Attribute these findings to it if it has all their violations,
-  // ignoring warnings.
+  // A known bug that needs no fault can appear in any schedule. Attribute these findings to it if it has all their
+  // violations, ignoring warnings.
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");
   return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, findingTag(finding)));
 }
@@ -87,8 +93,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
     tags: KEYLESS_GRANT_TAGS,
     explains: (seen, known) =>
       hasFinding(seen, ...KEYLESS_GRANT_TAGS) ||
-      // A lock that ignores a refusal does so in every schedule, but the checks cannot prove it if the key is the worker's own, or
-      // that of a dead holder.
+      // A lock that ignores a refusal does so in every schedule, but the checks cannot prove it if the key is the
+      // worker's own, or that of a dead holder.
       (known.schedule.faults.length === 0 && hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis),
   },
   {
@@ -101,10 +107,11 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
   {
     tags: ["exclusion: released early"],
     explains: (seen) =>
-      // Attribute two holders after a DEL to the known early release, because the checks cannot always tell who deleted the key.
+      // Attribute two holders after a DEL to the known early release, because the checks cannot always tell who deleted
+      // the key.
       (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
-      // A lock that does not await the job also crashes on the job's error. If Redis returned errors, those could be the cause
-      // instead, unless the crash quotes the job's error.
+      // A lock that does not await the job also crashes on the job's error. If Redis returned errors, those could be
+      // the cause instead, unless the crash quotes the job's error.
       (hasRoot(seen, "hygiene: unplanned exit") &&
         (!hasErrors(seen) || rootOf(seen).message.includes("the job was not done"))),
   },
@@ -116,8 +123,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
   },
   {
     tags: ["renewal: ran out"],
-    // Attribute two holders after a key's expiry to the known renewal bug. Near a fault, the checks report only the two holders, and
-    // not the missing renewal.
+    // Attribute two holders after a key's expiry to the known renewal bug. Near a fault, the checks report only the two
+    // holders, and not the missing renewal.
     explains: (seen, known) =>
       hasRoot(seen, "exclusion: broken promise") &&
       rootOf(seen).evidence.some(({ detail }) => detail?.kind === "expired") &&
@@ -131,7 +138,10 @@ const isWithinOneWorker = (seen: FindingGroup): boolean =>
 const showsDeletion = (seen: FindingGroup): boolean =>
   rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
 
-/** True if lock calls hang while servers are unreachable. All such findings share one cause: the lock's commands have no timeout. */
+/**
+ * True if lock calls hang while servers are unreachable. All such findings share one cause: the lock's commands have no
+ * timeout.
+ */
 const waitsForServers = (seen: FindingGroup): boolean =>
   hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
 

@@ -20,7 +20,10 @@ export type Schedule = Omit<SerializedSchedule, "faults"> & {
 export const TTL_MS = 1_200;
 /** The longest job that ends within its lease, even if the lock subtracts a margin for clock drift. */
 export const MAX_JOB_WITHIN_TTL_MS = 1_100;
-/** The minimum delay before a refused job is redelivered. It is raised above the longest job, so that no running job is redelivered. */
+/**
+ * The minimum delay before a refused job is redelivered. It is raised above the longest job, so that no running job is
+ * redelivered.
+ */
 const VISIBILITY_MS = 350;
 /** The default round length: enough for the last job to be redelivered after the last fault. */
 export const ROUND_MS = 5_000;
@@ -29,7 +32,10 @@ export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
 /** A command delayed by this long arrives after its sender's lease has expired. */
 export const JUST_OVER_TTL_MS = TTL_MS + 100;
-/** The longest wait for a lease in any schedule. Refused jobs keep being redelivered, so longer waits are too slow to simulate. */
+/**
+ * The longest wait for a lease in any schedule. Refused jobs keep being redelivered, so longer waits are too slow to
+ * simulate.
+ */
 export const MAX_SIMULATED_WAIT_MS = 10 * 60_000;
 /** A lock is left unused this long, so that keys with a TTL of up to a minute expire. */
 export const LOCK_IDLE_PERIOD_MS = 65_000;
@@ -51,13 +57,13 @@ const scheduleSchema = z.strictObject({
   /** True to use the fault proxy although no fault needs it. A proxy accepts connections even while Redis is down. */
   isProxied: z.literal(true).optional(),
   /**
-   * The length of a timer in the lock's code, such as a retry delay, that this schedule waits for. The checks' time limits are
-   * extended by it.
+   * The length of a timer in the lock's code, such as a retry delay, that this schedule waits for. The checks' time
+   * limits are extended by it.
    */
   ownTimerMs: z.number().positive().optional(),
   /**
-   * True to check only that each successful acquire was valid. Progress is not required, because an application may exit or stop
-   * reconnecting after a long outage.
+   * True to check only that each successful acquire was valid. Progress is not required, because an application may
+   * exit or stop reconnecting after a long outage.
    */
   judgesOnlyGrants: z.literal(true).optional(),
   /** Each job throws an error at its first try, after its work. */

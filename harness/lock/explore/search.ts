@@ -45,7 +45,10 @@ export interface SearchOptions extends Pick<DefectCollectorOptions, "confirm" | 
   budget: SearchBudget;
   /** The faults to exclude from all schedules. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
-  /** True if the user has accepted some findings as known. The search then must not stop at a violation, which may be one of them. */
+  /**
+   * True if the user has accepted some findings as known. The search then must not stop at a violation, which may be
+   * one of them.
+   */
   hasKnownFindings?: boolean | undefined;
   runners: readonly (ScheduleExecutor<Schedule, ScheduleRun> | Promise<ScheduleExecutor<Schedule, ScheduleRun>>)[];
   onProgress?(progress: SearchProgress): void;
@@ -71,13 +74,16 @@ export interface LockSearchResult {
 /** The corpus size: how many schedules with new coverage are kept for mutation. */
 const MAX_KEPT = 200;
 
-/** How much processor time a search spends on further defects once its verdict is certain, unless `--time` gives it more. */
+/**
+ * How much processor time a search spends on further defects once its verdict is certain, unless `--time` gives it
+ * more.
+ */
 const AFTER_VIOLATION_MS = 20_000;
 
 /**
- * Searches for defects. Targeted schedules run first, starting with the fault-free ones, together with follow-ups for their
- * warnings. These do not depend on the seed. Random schedules then alternate with further follow-ups. The same seed and schedule
- * count give the same verdict on any machine.
+ * Searches for defects. Targeted schedules run first, starting with the fault-free ones, together with follow-ups for
+ * their warnings. These do not depend on the seed. Random schedules then alternate with further follow-ups. The same
+ * seed and schedule count give the same verdict on any machine.
  */
 export async function searchForLockDefects(
   options: SearchOptions,
@@ -129,8 +135,8 @@ export async function searchForLockDefects(
 const MAX_SCHEDULES_AGAIN = 500;
 
 /**
- * Checks for a known defect. Its stored schedule targets the lock's old commands and timing, so a changed lock can pass it and still
- * have the bug. If the schedule passes, the original search is repeated, and only this defect counts.
+ * Checks for a known defect. Its stored schedule targets the lock's old commands and timing, so a changed lock can pass
+ * it and still have the bug. If the schedule passes, the original search is repeated, and only this defect counts.
  */
 export async function searchForKnownDefect(
   { schedule, defect }: { schedule: Schedule; defect: KnownDefect },
@@ -147,7 +153,10 @@ export async function searchForKnownDefect(
   return await searchForLockDefects({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
 }
 
-/** Treats all ownership violations as one bug, because they differ only in the command that changed another worker's key. */
+/**
+ * Treats all ownership violations as one bug, because they differ only in the command that changed another worker's
+ * key.
+ */
 const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "ownership" : tag);
 
 interface PlannedSchedule {
@@ -204,8 +213,8 @@ class Search {
   };
 
   /**
-   * Ends the search some time after its first violation, because a broken lock can make every schedule slow, for example by retrying
-   * without a pause.
+   * Ends the search some time after its first violation, because a broken lock can make every schedule slow, for
+   * example by retrying without a pause.
    */
   private async endIfDecided(): Promise<void> {
     const {

@@ -11,7 +11,9 @@ interface HasSchedule {
 /** Runs a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
 export type ReproduceFinding<Found> = (schedule: Schedule) => Promise<Found | undefined>;
 
-/** True if a schedule is short enough for a reader to follow. Otherwise the search tries harder to find a smaller one. */
+/**
+ * True if a schedule is short enough for a reader to follow. Otherwise the search tries harder to find a smaller one.
+ */
 export const isShortSchedule = ({ schedule }: HasSchedule): boolean => describeScheduleSteps(schedule).length <= 3;
 
 export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faults.length === 0;
@@ -19,7 +21,10 @@ export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faul
 /** A failing schedule counts as reproducible if it also fails under this many random variations of its timing. */
 const OTHER_TIMINGS = 6;
 
-/** A generous limit on the schedules run to shrink one defect. Unlike a time limit, it gives the same result on any machine. */
+/**
+ * A generous limit on the schedules run to shrink one defect. Unlike a time limit, it gives the same result on any
+ * machine.
+ */
 const MAX_SCHEDULES = 400;
 
 /** Removes the jobs, faults and workers that a schedule does not need to reproduce its findings. */
@@ -29,8 +34,8 @@ export const shrinkSchedule = <Found extends HasSchedule>(
 ): Promise<Found> => shrinkCounterexample(found, smallerThan, findAgain);
 
 /**
- * Shrinks a schedule for replay on real processes, preferring a reliable one to a smaller one that fails only by luck. Testing every
- * candidate under all timing variants is slow, so it tries with none first, then a few, then all.
+ * Shrinks a schedule for replay on real processes, preferring a reliable one to a smaller one that fails only by luck.
+ * Testing every candidate under all timing variants is slow, so it tries with none first, then a few, then all.
  */
 export async function shrinkForReplay<Found extends HasSchedule>(
   found: Found,
@@ -51,8 +56,8 @@ export async function shrinkForReplay<Found extends HasSchedule>(
     });
     if (await reproducesReliably(small, findAgain)) return { ...small, needsExactTiming: false };
     smallest ??= small;
-    // Keep a fault-free schedule even if it is unreliable. Readers would mistake a fault that only makes the race likelier for its
-    // cause.
+    // Keep a fault-free schedule even if it is unreliable. Readers would mistake a fault that only makes the race
+    // likelier for its cause.
     if (isTimeOver() || (isFaultFree(small) && !isFaultFree(found))) break;
   }
   return { ...smallest!, needsExactTiming: true };
@@ -71,7 +76,10 @@ export async function reproducesReliably<Found>(
 /** On real processes, a job may come this much earlier or later, compared with a fault or another job, ms. */
 const JITTER_MS = 8;
 
-/** The same schedule with other delays of packets, and with jobs that are not on time. Real runs differ from each other in this way. */
+/**
+ * The same schedule with other delays of packets, and with jobs that are not on time. Real runs differ from each other
+ * in this way.
+ */
 function withOtherTiming(schedule: Schedule, variant: number): Schedule {
   const random = randomStream(schedule.seed, "timing", variant);
   let lastMs = 0;
@@ -81,13 +89,14 @@ function withOtherTiming(schedule: Schedule, variant: number): Schedule {
     // Shorten the job to mimic a late fault. Never lengthen it, because it could then outlive its lease.
     return { key: job.key, atMs: lastMs, forMs: Math.max(1, job.forMs - random.whole(0, JITTER_MS)) };
   });
-  // Use exact timers in half of the variants, because a punctual real timer can renew the key at the very end of its lease.
+  // Use exact timers in half of the variants, because a punctual real timer can renew the key at the very end of its
+  // lease.
   return { ...schedule, jobs, areTimersExact: variant % 2 === 1, seed: random.whole(0, 0x7fff_ffff) };
 }
 
 /**
- * Generates shrink candidates. Faults and settings are removed before jobs, because more jobs give more ways to reproduce the defect
- * without them.
+ * Generates shrink candidates. Faults and settings are removed before jobs, because more jobs give more ways to
+ * reproduce the defect without them.
  */
 function* smallerThan(schedule: Schedule): Generator<Schedule> {
   const { faults, jobs, workers } = schedule;

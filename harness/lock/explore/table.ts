@@ -19,14 +19,14 @@ export class PropertyResultAggregator {
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
   /**
-   * The distinct violations of each property, with their causes and faults. `seen` is the root cause's finding, if the schedule
-   * reported one.
+   * The distinct violations of each property, with their causes and faults. `seen` is the root cause's finding, if the
+   * schedule reported one.
    */
   private readonly incidents = new Map<string, (ViolationIncident & { seen: FindingGroup | undefined })[]>();
 
   /**
-   * Records each violation in a schedule with its cause and faults. Schedules tried during shrinking are included, because they show
-   * which faults a violation does not need.
+   * Records each violation in a schedule with its cause and faults. Schedules tried during shrinking are included,
+   * because they show which faults a violation does not need.
    */
   addIncidents(schedule: Schedule, { properties, findings }: ScheduleOutcome): void {
     for (const row of properties) {
@@ -40,8 +40,8 @@ export class PropertyResultAggregator {
   }
 
   /**
-   * Attaches the recorded violations to a failed property. One without a proven cause is attributed to the reported defect that
-   * explains it.
+   * Attaches the recorded violations to a failed property. One without a proven cause is attributed to the reported
+   * defect that explains it.
    */
   private withIncidents(row: Property, defects: readonly Defect[]): Property {
     const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): ViolationIncident => {
@@ -87,8 +87,8 @@ export class PropertyResultAggregator {
   }
 
   /**
-   * Builds the final property table. A violation that no defect covers is returned in `further`. No fresh process has confirmed it,
-   * so it counts only if there is also a confirmed defect.
+   * Builds the final property table. A violation that no defect covers is returned in `further`. No fresh process has
+   * confirmed it, so it counts only if there is also a confirmed defect.
    */
   result(defects: readonly Defect[]): { properties: Property[]; leftOut: string[]; further: Finding[] } {
     const confirmed = defects
@@ -116,7 +116,10 @@ export class PropertyResultAggregator {
   }
 }
 
-/** True if a finding fails the run. Lists of findings also contain unavoidable failures, and warnings that explain a violation. */
+/**
+ * True if a finding fails the run. Lists of findings also contain unavoidable failures, and warnings that explain a
+ * violation.
+ */
 const isViolation = ({ inherent, kind }: Finding): boolean => !inherent && kind !== "warning";
 
 const propertyOf = ({ property, check }: Finding): string => property ?? check;

@@ -6,11 +6,17 @@ import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { LockRound } from "../checks/round.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
-/** True if the lock used something that the simulation lacks, such as a Redis command or UDP, or kept virtual time from advancing. */
+/**
+ * True if the lock used something that the simulation lacks, such as a Redis command or UDP, or kept virtual time from
+ * advancing.
+ */
 export const isSimulatorLimitation = (error: unknown): error is HarnessError =>
   (error instanceof HarnessError && error.exitCode === 69) || isStuck(error);
 
-/** Each worker takes a lock that nobody else wants, without any fault. They run sequentially, because the lock may have a fixed key. */
+/**
+ * Each worker takes a lock that nobody else wants, without any fault. They run sequentially, because the lock may have
+ * a fixed key.
+ */
 export const UNCONTENDED_SCHEDULE: Schedule = {
   workers: MAX_WORKERS,
   roundMs: 500,

@@ -12,7 +12,10 @@ export type MatrixMeta = Pick<
 > & {
   /** Why the run was cut short, if it was. */
   interrupted?: string | undefined;
-  /** Verdicts that fail the run, as a defect in the user's own lock always does. Locks that are broken on purpose never do. */
+  /**
+   * Verdicts that fail the run, as a defect in the user's own lock always does. Locks that are broken on purpose never
+   * do.
+   */
   failOn: readonly MatrixCell["verdict"][];
   /** Returns the command line that reruns one lock in one scenario. */
   replayOf(lock: MatrixLock, scenario: Scenario): string;
@@ -24,12 +27,18 @@ interface MatrixRun {
   /** The lock-scenario combinations (matrix cells) that this run or shard tests. */
   cells: readonly LockScenarioCell[];
   outcomes: ReadonlyMap<string, MatrixCellOutcome>;
-  /** When Holdfast tests its own checks on known good and broken locks: the expected findings for each lock and scenario. */
+  /**
+   * When Holdfast tests its own checks on known good and broken locks: the expected findings for each lock and
+   * scenario.
+   */
   expectations?: readonly SelfTestExpectation[] | undefined;
   meta: MatrixMeta;
 }
 
-/** Builds the result of `harness matrix` from the outcome of each lock in each scenario. Combinations that did not run are omitted. */
+/**
+ * Builds the result of `harness matrix` from the outcome of each lock in each scenario. Combinations that did not run
+ * are omitted.
+ */
 export function assembleMatrixResult({
   locks,
   scenarios,
@@ -210,8 +219,8 @@ interface SelfTestOutcome {
 }
 
 /**
- * Tests Holdfast's own checks by comparing their findings with the expected ones. They must catch every deliberately broken lock and
- * blame no correct one. An unknown verdict for a correct lock does not matter.
+ * Tests Holdfast's own checks by comparing their findings with the expected ones. They must catch every deliberately
+ * broken lock and blame no correct one. An unknown verdict for a correct lock does not matter.
  * @param outcomeOf returns undefined if that lock and scenario did not run
  */
 export function judgeSelfTest(
@@ -270,13 +279,15 @@ export interface SelfTestExpectation {
   scenario: string;
   /** The checks that must report a finding. If empty, no check may report one. */
   checks: readonly string[];
-  /** True if a warning counts as detecting this deliberately broken lock. Otherwise the checks must report a violation. */
+  /**
+   * True if a warning counts as detecting this deliberately broken lock. Otherwise the checks must report a violation.
+   */
   isHarmless?: boolean | undefined;
 }
 
 /**
- * Lists the self-test's expectations. Each broken lock must have a finding in the scenario that exposes its bug. Each correct lock
- * must have none in any scenario that it can pass.
+ * Lists the self-test's expectations. Each broken lock must have a finding in the scenario that exposes its bug. Each
+ * correct lock must have none in any scenario that it can pass.
  */
 export function expectationsOf(
   locks: readonly LockRegistryEntry[],

@@ -15,7 +15,10 @@ import { type LockScenarioCell, type MatrixLock, type MatrixWorkloads, whyNotApp
 
 const DEFAULTS = resolveOptions(lockOptions, []).values;
 
-/** Plans the jobs and faults for testing one lock in one scenario, as a single round. The same input always gives the same plan. */
+/**
+ * Plans the jobs and faults for testing one lock in one scenario, as a single round. The same input always gives the
+ * same plan.
+ */
 export function planMatrixCell({ lock, scenario, seed }: LockScenarioCell, workloads: MatrixWorkloads): LockPlan {
   const plan = hasFixedLockKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
   const topology: TopologyName = plan.topology ?? (lock.capabilities.nodes > 1 ? "redlock" : "single");
@@ -120,7 +123,10 @@ interface TrialsToPlan {
   maxConcurrency?: number;
 }
 
-/** Plans a lock run's extra failure tests (trials): one additional round for each lock in each scenario that applies to it. */
+/**
+ * Plans a lock run's extra failure tests (trials): one additional round for each lock in each scenario that applies to
+ * it.
+ */
 export function planFailureTrials(
   { scenarios, locks, seed, rounds, maxConcurrency = Number.POSITIVE_INFINITY }: TrialsToPlan,
   workloads: MatrixWorkloads,

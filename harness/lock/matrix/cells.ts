@@ -104,8 +104,8 @@ export interface MatrixWorkloads {
   queue(name: string): { module: ConfiguredModule; ack: readonly ("inside" | "after")[] };
   job(name: string): ModuleRef & { needsFencing: boolean };
   /**
-   * The path of the module that exports `scenarioRegistry`, so that the subprocess which checks results can load the failure
-   * scenarios.
+   * The path of the module that exports `scenarioRegistry`, so that the subprocess which checks results can load the
+   * failure scenarios.
    */
   scenarios: string;
 }

@@ -4,8 +4,8 @@ import type { HistoryCheckerRpc, HistoryCheckRequest } from "./judge-process.ts"
 import { judgeRecordedMatrixCell } from "./judge-stored.ts";
 
 /**
- * The nice value of this process, which checks finished tests. It yields the CPU to the running tests, because only they are
- * sensitive to timing.
+ * The nice value of this process, which checks finished tests. It yields the CPU to the running tests, because only
+ * they are sensitive to timing.
  */
 const NICENESS = 2;
 
@@ -13,7 +13,9 @@ setPriority(NICENESS);
 
 let last: Promise<unknown> = Promise.resolve();
 
-/** Checks finished tests one at a time, because checking two concurrently would double the memory use and be no faster. */
+/**
+ * Checks finished tests one at a time, because checking two concurrently would double the memory use and be no faster.
+ */
 function judge(order: HistoryCheckRequest) {
   const judgement = last.then(() => judgeRecordedMatrixCell(order));
   last = judgement.catch(() => {});

@@ -18,7 +18,9 @@ interface CellRecord {
   durationMs: number;
 }
 
-/** Checks the recorded events of one lock in one scenario, and reduces the result to one verdict for the matrix table. */
+/**
+ * Checks the recorded events of one lock in one scenario, and reduces the result to one verdict for the matrix table.
+ */
 export function judgeMatrixCell({ plan, scenario, armRounds, durationMs }: CellRecord): MatrixCellOutcome {
   const { properties, findings: found, warnings, limits } = judgeLock({ plan, armRounds }, { scenario });
   const hung = onlyHung(found);

@@ -8,12 +8,13 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { MatrixCellOutcome } from "./cells.ts";
 
 /**
- * Checks finished lock-scenario tests in a subprocess. Checking is slow, and would keep the main process from reading the Redis
- * command traces of running tests.
+ * Checks finished lock-scenario tests in a subprocess. Checking is slow, and would keep the main process from reading
+ * the Redis command traces of running tests.
  */
 export interface HistoryCheckerProcess {
   /**
-   * Merges a finished test's per-process event logs, and checks them. Returns undefined if the request asks only for the merge.
+   * Merges a finished test's per-process event logs, and checks them. Returns undefined if the request asks only for
+   * the merge.
    * @throws StorageError when the merged history cannot be written
    */
   judge(order: HistoryCheckRequest): Promise<JudgedMatrixCell | undefined>;
@@ -66,12 +67,17 @@ function startJudge(supervisor: Supervisor): NodeChild {
   return startNodeChild("harness/lock/matrix/entry.js", { name, supervisor, outputs: ["pipe"] });
 }
 
-/** A request to merge the per-process event logs of one lock-scenario test into a history, and to check that history. */
+/**
+ * A request to merge the per-process event logs of one lock-scenario test into a history, and to check that history.
+ */
 export interface HistoryCheckRequest {
   /** The folder of one lock-scenario test, with its plan and event logs. */
   folder: string;
   header: HistoryHeader;
-  /** The scenario to check the events against. Absent if an error ended the test, whose logs are then merged but not checked. */
+  /**
+   * The scenario to check the events against. Absent if an error ended the test, whose logs are then merged but not
+   * checked.
+   */
   judge?: {
     /** The path of the module that exports the failure scenarios as `scenarioRegistry`. */
     scenarios: string;
@@ -84,6 +90,9 @@ export interface JudgedMatrixCell {
   outcome: MatrixCellOutcome;
   /** Describes the delay, if the machine was too busy to run the test's jobs and faults on time. */
   late?: string | undefined;
-  /** True if the next test may reuse the Redis servers. False if a fault could not be undone, or a server does not answer. */
+  /**
+   * True if the next test may reuse the Redis servers. False if a fault could not be undone, or a server does not
+   * answer.
+   */
   sound: boolean;
 }

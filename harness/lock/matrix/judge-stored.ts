@@ -14,8 +14,8 @@ import type { HistoryCheckRequest, JudgedMatrixCell } from "./judge-process.ts";
 import { matrixCellFolder, readMatrixCellOutcome } from "./stored-cells.ts";
 
 /**
- * Reruns the checks on the stored events of each lock-scenario test. Unfinished tests are omitted, and a test without stored events
- * keeps its outcome.
+ * Reruns the checks on the stored events of each lock-scenario test. Unfinished tests are omitted, and a test without
+ * stored events keeps its outcome.
  */
 export async function recheckMatrixCells(
   folder: string,

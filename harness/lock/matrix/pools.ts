@@ -19,8 +19,8 @@ export interface ServerPoolOptions {
 }
 
 /**
- * A pool of Redis servers and fault proxies, which take longer to start than most lock-scenario tests take to run. Servers that a
- * test may have left in a bad state are closed instead of reused.
+ * A pool of Redis servers and fault proxies, which take longer to start than most lock-scenario tests take to run.
+ * Servers that a test may have left in a bad state are closed instead of reused.
  */
 export interface ServerPool {
   take(plan: LockPlan): Promise<RunServers>;

@@ -58,8 +58,8 @@ export interface MatrixProgress {
 }
 
 /**
- * Runs each lock in each scenario, concurrently, and stores each outcome as soon as it is known. A test for which the machine was
- * too busy is retried with less concurrency, the last time after all others. Aborted tests have no outcome.
+ * Runs each lock in each scenario, concurrently, and stores each outcome as soon as it is known. A test for which the
+ * machine was too busy is retried with less concurrency, the last time after all others. Aborted tests have no outcome.
  */
 export async function runMatrixCells(options: RunMatrixCellsOptions): Promise<void> {
   const { cells, workloads, folder, temporaryFolder, redis, supervisor, capacity, startsAtOnce, signal } = options;
@@ -127,8 +127,8 @@ export async function runMatrixCells(options: RunMatrixCellsOptions): Promise<vo
       return undefined;
     }
     adaptive.wasLate(startedMs);
-    // Defer a delayed test's last attempt until all others have started, because unrelated work may keep the machine busy for a
-    // while.
+    // Defer a delayed test's last attempt until all others have started, because unrelated work may keep the machine
+    // busy for a while.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
     const again = "The machine was still too busy when this test was retried with fewer tests in parallel.";
     keep(cell, outcome.verdict === "unknown" ? { ...outcome, reason: `${late} ${again}` } : outcome);
@@ -154,8 +154,8 @@ export async function runMatrixCells(options: RunMatrixCellsOptions): Promise<vo
 /** How often to recheck the machine's load while it is too busy to start another test. */
 const POLL_MS = 100;
 /**
- * The most attempts at one lock-scenario test on an overloaded machine. The last attempt counts, without its timing-dependent
- * findings.
+ * The most attempts at one lock-scenario test on an overloaded machine. The last attempt counts, without its
+ * timing-dependent findings.
  */
 const MAX_TRIES = 3;
 
@@ -171,8 +171,8 @@ interface RunCellOptions {
   scenarios: string;
   supervisor: Supervisor;
   /**
-   * Acquires a permit to start this test's workers and servers, which limits concurrent startups. Returns the function that releases
-   * it.
+   * Acquires a permit to start this test's workers and servers, which limits concurrent startups. Returns the function
+   * that releases it.
    */
   enterStart(): Promise<() => void>;
   signal: AbortSignal;
@@ -252,8 +252,8 @@ async function record(
     });
     signal.throwIfAborted();
   } catch (error) {
-    // Merge the event logs anyway. Ignore a merge error, so that it does not hide the test's own error, unless the disk cannot be
-    // written.
+    // Merge the event logs anyway. Ignore a merge error, so that it does not hide the test's own error, unless the disk
+    // cannot be written.
     await judge.judge({ folder, header }).catch((failure: unknown) => {
       if (failure instanceof StorageError) throw failure;
     });

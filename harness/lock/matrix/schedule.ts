@@ -7,7 +7,10 @@ interface WeightedTaskOptions<Item> {
   /** The total weight that may run at once. A heavier item runs alone. Called before each item begins. */
   capacity(): number;
   weightOf(item: Item): number;
-  /** Runs an item. Resolves with `again` to retry it before the queued items, or with `at the end` to retry it after them. */
+  /**
+   * Runs an item. Resolves with `again` to retry it before the queued items, or with `at the end` to retry it after
+   * them.
+   */
   run(item: Item): Promise<TaskRetryDecision>;
   /** Returns a promise to hold back new items even though capacity is free. Called again when the promise resolves. */
   waitsFor?(): Promise<void> | undefined;
@@ -16,8 +19,9 @@ interface WeightedTaskOptions<Item> {
 }
 
 /**
- * Runs items side by side, as many as the capacity allows, in their order. An item that is too heavy for the free room waits,
- * and lighter ones may begin before it, up to a limit. Resolves when all items have ended. Rejects with the first error.
+ * Runs items side by side, as many as the capacity allows, in their order. An item that is too heavy for the free room
+ * waits, and lighter ones may begin before it, up to a limit. Resolves when all items have ended. Rejects with the
+ * first error.
  */
 export async function runWeightedTasks<Item>(
   items: readonly Item[],
@@ -91,8 +95,9 @@ export interface QueuedTask<Item> {
 const MAX_OVERTAKEN = 12;
 
 /**
- * Removes the next item from its queue: the first one that fits into the free room. Earlier queues come first. Undefined:
- * nothing may begin now. Without the limit for overtaking, heavy items would all run at the end, one by one, on an idle machine.
+ * Removes the next item from its queue: the first one that fits into the free room. Earlier queues come first.
+ * Undefined: nothing may begin now. Without the limit for overtaking, heavy items would all run at the end, one by one,
+ * on an idle machine.
  */
 export function takeNextTask<Item>(
   queues: readonly QueuedTask<Item>[][],
@@ -122,7 +127,8 @@ const LOCKS_AT_ONCE = 6;
  *
  * - A few locks are interleaved, so that a lock's next test can reuse the worker processes of its previous one.
  * - Each lock's longest test comes first, so that it does not run alone at the end.
- * - Each lock starts at a different scenario, because tests of one scenario need the same servers and are equally heavy.
+ * - Each lock starts at a different scenario, because tests of one scenario need the same servers and are equally
+ *   heavy.
  * - Deliberately broken locks come first of all, because they may hang and take longer than planned.
  */
 export function orderMatrixCells(cells: readonly LockScenarioCell[]): LockScenarioCell[] {
@@ -155,18 +161,18 @@ function interleave(lanes: readonly (readonly LockScenarioCell[])[]): LockScenar
 }
 
 /**
- * The scheduling weight factor for a quorum lock. It sends five times as many commands, and its tests were measured to take 35% more
- * CPU time.
+ * The scheduling weight factor for a quorum lock. It sends five times as many commands, and its tests were measured to
+ * take 35% more CPU time.
  */
 const SEVERAL_NODES = 1.35;
 /**
- * Each time a test is retried because the machine was too busy, its scheduling weight grows by this factor, so that fewer tests run
- * alongside it.
+ * Each time a test is retried because the machine was too busy, its scheduling weight grows by this factor, so that
+ * fewer tests run alongside it.
  */
 const HEAVIER_AFTER_EACH_TRY = 1.6;
 /**
- * A retried test's scheduling weight is capped at this fraction of the concurrency limit, so that it need not wait for all others to
- * end.
+ * A retried test's scheduling weight is capped at this fraction of the concurrency limit, so that it need not wait for
+ * all others to end.
  */
 const MAX_SHARE_OF_CAPACITY = 0.7;
 
@@ -181,7 +187,10 @@ export function estimateCpuWeight({ scenario, lock }: LockScenarioCell, tries: n
     : Math.min(own * HEAVIER_AFTER_EACH_TRY ** tries, Math.max(own, capacity * MAX_SHARE_OF_CAPACITY));
 }
 
-/** An adaptive concurrency limit. It shrinks when the machine was too busy to run a test on time, and then grows gradually. */
+/**
+ * An adaptive concurrency limit. It shrinks when the machine was too busy to run a test on time, and then grows
+ * gradually.
+ */
 interface Capacity {
   capacity(): number;
   /** Reports that a test which started at this time ran without delays, so that the concurrency limit may grow. */
@@ -201,7 +210,8 @@ export function createAdaptiveConcurrencyLimit(most: number, nowMs: () => number
   return {
     capacity: () => capacity,
     wasInTime(startedMs) {
-      // Ignore a test that started before the concurrency limit was last reduced, because it says nothing about the current limit.
+      // Ignore a test that started before the concurrency limit was last reduced, because it says nothing about the
+      // current limit.
       if (startedMs >= changedMs) capacity = Math.min(most, capacity + GROWS_BY);
     },
     wasLate(startedMs) {
@@ -220,7 +230,10 @@ interface TimerMonitor {
 }
 
 const TICK_EVERY_MS = 20;
-/** The timer delay at which the machine counts as busy. It is well below the 150 ms delay that makes a test inconclusive. */
+/**
+ * The timer delay at which the machine counts as busy. It is well below the 150 ms delay that makes a test
+ * inconclusive.
+ */
 const LATE_MS = 60;
 /** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;

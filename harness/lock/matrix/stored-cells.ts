@@ -9,7 +9,10 @@ import { faultTimeSpanSchema, matrixCellVerdictSchema } from "../../results/matr
 import { PLAN_FILE, serializePlan } from "../../results/store.ts";
 import type { LockScenarioCell, MatrixCellOutcome } from "./cells.ts";
 
-/** The subfolder of a `harness matrix` run that has one folder per lock-scenario test, with its plan, history and outcome. */
+/**
+ * The subfolder of a `harness matrix` run that has one folder per lock-scenario test, with its plan, history and
+ * outcome.
+ */
 export const MATRIX_CELLS_FOLDER = "cells";
 const OUTCOME_FILE = "cell.json";
 
@@ -30,8 +33,8 @@ export const matrixCellFolder = (folder: string, { id }: Pick<LockScenarioCell, 
   join(folder, MATRIX_CELLS_FOLDER, id);
 
 /**
- * Writes without fsync, which would take longer than most simulated tests. A test whose outcome file is incomplete simply runs
- * again.
+ * Writes without fsync, which would take longer than most simulated tests. A test whose outcome file is incomplete
+ * simply runs again.
  */
 const write = (file: string, text: string): void => withStorageErrors(file, () => writeFileSync(file, text));
 

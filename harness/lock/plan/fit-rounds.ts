@@ -17,7 +17,10 @@ interface FittedRounds {
   adjustments: string[];
 }
 
-/** If the rounds are too short for their fault profile, changes whichever of `--duration` and `--rounds` the user did not set. */
+/**
+ * If the rounds are too short for their fault profile, changes whichever of `--duration` and `--rounds` the user did
+ * not set.
+ */
 export function fitRoundsToFaults(
   { duration, rounds, pause, faults }: RoundOptions,
   origins: Readonly<Record<string, OptionOrigin>>,
@@ -36,7 +39,8 @@ export function fitRoundsToFaults(
     fitted.defaults.rounds = String(fewer);
     fitted.adjustments.push(`Using ${formatCountWithNoun(fewer, "round")} instead of ${rounds}, ${why}.`);
   }
-  // Tell the user that the injected pauses were shortened. If one cannot be, planning fails before this message is shown.
+  // Tell the user that the injected pauses were shortened. If one cannot be, planning fails before this message is
+  // shown.
   if (duration / fewer < neededMs)
     fitted.adjustments.push(
       `The pauses are shortened to fit rounds of ${formatDurationMs(Math.floor(duration / fewer))}.`,

@@ -1,8 +1,11 @@
-/** A part of every lock name that survives escaping and changes of case, and so identifies the keys that are named after a lock. */
+/**
+ * A part of every lock name that survives escaping and changes of case, and so identifies the keys that are named after
+ * a lock.
+ */
 export const LOCK_NAME_ID = "1000427";
 
 /**
- * Expands a short key such as `k1` into a realistic lock name: long, with colons, and distinct only at its end. Short names would
- * not expose a lock that truncates names or splits them at a colon.
+ * Expands a short key such as `k1` into a realistic lock name: long, with colons, and distinct only at its end. Short
+ * names would not expose a lock that truncates names or splits them at a colon.
  */
 export const lockName = (key: string): string => `billing:eu-west:customer:${LOCK_NAME_ID}:invoice:${key}`;

@@ -102,12 +102,15 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
 }
 
 /**
- * How often BullMQ lets a job stall. Its default of 1 fails a job that both injected pauses hit. The rest is room for a busy
- * machine's own stalls, because the job's lock is much shorter here than in production.
+ * How often BullMQ lets a job stall. Its default of 1 fails a job that both injected pauses hit. The rest is room for a
+ * busy machine's own stalls, because the job's lock is much shorter here than in production.
  */
 const MAX_STALLED_COUNT = 10;
 
-/** BullMQ must redeliver a job while its worker is still paused. Otherwise no two executions overlap, and the lock is not tested. */
+/**
+ * BullMQ must redeliver a job while its worker is still paused. Otherwise no two executions overlap, and the lock is
+ * not tested.
+ */
 const withQuickRedelivery = (
   queue: LockPlan["queue"],
   { visibilityMs, claimIntervalMs }: Pick<LockPlan, "visibilityMs" | "claimIntervalMs">,
@@ -131,7 +134,9 @@ function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment[
   return { kind: "max", inFlight: concurrency, hotKeys };
 }
 
-/** Whether to record the lock's Redis commands. Tracing lowers throughput, so by default only runs with faults use it. */
+/**
+ * Whether to record the lock's Redis commands. Tracing lowers throughput, so by default only runs with faults use it.
+ */
 function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly PlannedFault[]): boolean {
   if (rate === "max") return false;
   return trace === "auto" ? faults.length > 0 : trace === "on";
@@ -141,9 +146,9 @@ function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly 
 const ONLY_DELAYING = new Set(["latency", "redis-pause"]);
 
 /**
- * Chooses the queue's Redis server. By default the queue shares the lock's server, as in most services, so that jitter and pauses
- * also affect the no-lock baseline. The queue gets its own server in a multi-node topology, or if a fault would lose jobs or targets
- * only the lock's commands.
+ * Chooses the queue's Redis server. By default the queue shares the lock's server, as in most services, so that jitter
+ * and pauses also affect the no-lock baseline. The queue gets its own server in a multi-node topology, or if a fault
+ * would lose jobs or targets only the lock's commands.
  */
 function queuePlace({ faultContext, lockInQueue }: LockExperiment, faults: readonly PlannedFault[]): "lock" | "own" {
   const { topology } = faultContext;
@@ -167,8 +172,8 @@ type LockChoice = ModuleRef & {
 };
 
 /**
- * Lists the configurations to compare: the no-lock baselines with and without the "already done?" check, and then each lock. `--ack
- * after` has no such check, and so only one baseline.
+ * Lists the configurations to compare: the no-lock baselines with and without the "already done?" check, and then each
+ * lock. `--ack after` has no such check, and so only one baseline.
  */
 function planArms(experiment: LockExperiment, withControl: boolean): PlannedArm[] {
   const { ack, usesDoneMarker = false, locks, control, hasOneBaseline } = experiment;
@@ -210,8 +215,8 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
 }
 
 /**
- * A lock's display name with its options, such as `my-lock(retries=3)`. The interpreter's path is omitted, because it is long and
- * differs between machines.
+ * A lock's display name with its options, such as `my-lock(retries=3)`. The interpreter's path is omitted, because it
+ * is long and differs between machines.
  */
 export function lockDisplayName(lock: LockChoice): string {
   const { name, options } = lock;
@@ -230,8 +235,8 @@ interface ArrivalShape {
   perMinute: number;
   arrivals: "poisson" | "constant";
   /**
-   * True to fix the number of Poisson arrivals, and randomize only their times. `harness matrix` keeps a random count, because its
-   * stored runs must be reproducible from their seeds.
+   * True to fix the number of Poisson arrivals, and randomize only their times. `harness matrix` keeps a random count,
+   * because its stored runs must be reproducible from their seeds.
    */
   hasFixedCount?: boolean;
   keys: "per-job" | number;
@@ -261,7 +266,10 @@ function scatterTimesUs({ round, roundMs, perMinute }: ArrivalShape, random: Ran
   return Array.from({ length }, () => Math.floor(random.float() * roundMs * 1_000)).sort((a, b) => a - b);
 }
 
-/** Poisson arrivals have exponential gaps. Constant arrivals have equal gaps, and the first comes half a gap after the start. */
+/**
+ * Poisson arrivals have exponential gaps. Constant arrivals have equal gaps, and the first comes half a gap after the
+ * start.
+ */
 function arrivalTimesUs({ roundMs, perMinute, arrivals }: ArrivalShape, random: RandomStream): number[] {
   const endUs = roundMs * 1_000;
   const gapUs = 60e6 / perMinute;
@@ -288,9 +296,9 @@ function jobTimeUs(time: JobTime, random: RandomStream): () => number {
 }
 
 /**
- * The order in which the compared locks and baselines (arms) run in each round, as indices. Two alternate ABBA. More follow a
- * balanced Latin square, in which each takes every position, and follows every other, equally often (E. J. Williams, Australian
- * Journal of Scientific Research A 2, 1949).
+ * The order in which the compared locks and baselines (arms) run in each round, as indices. Two alternate ABBA. More
+ * follow a balanced Latin square, in which each takes every position, and follows every other, equally often (E. J.
+ * Williams, Australian Journal of Scientific Research A 2, 1949).
  */
 export function latinSquareRunOrders(arms: number, rounds: number): number[][] {
   const square = williamsSquare(arms);

@@ -1,11 +1,12 @@
-// A lock is judged with the careful handler, which skips a job that is already done and marks its own job as done inside the lock.
-// The plain handler, `withLock(key, job)`, does neither. It gets the same jobs and faults, to show what the lock achieves alone.
+// A lock is judged with the careful handler, which skips a job that is already done and marks its own job as done
+// inside the lock. The plain handler, `withLock(key, job)`, does neither. It gets the same jobs and faults, to show
+// what the lock achieves alone.
 import { inFieldOrder, type LockPlan, type PlannedArm } from "../../contracts/lock-plan.ts";
 import type { JobHandlerKind } from "../../results/lock-schema.ts";
 
 /**
- * Names how the job handler under test avoids repeating a finished job: by asking the queue, by a "done" marker, or not at all
- * (`plain`).
+ * Names how the job handler under test avoids repeating a finished job: by asking the queue, by a "done" marker, or not
+ * at all (`plain`).
  */
 export function jobHandlerKindOf({ arms, usesDoneMarker }: LockPlan): JobHandlerKind {
   if (!arms.some(({ look }) => look)) return "plain";
@@ -22,8 +23,8 @@ export const NO_DONE_CHECK_BASELINE = "none-literal";
 export const MAIN_BASELINE = "none";
 
 /**
- * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a Redis server
- * with the main handler.
+ * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a
+ * Redis server with the main handler.
  */
 export const NO_DONE_CHECK_KEY_PREFIX = "plain-handler:";
 
@@ -32,8 +33,8 @@ export const armNameWithoutDoneCheck = ({ name, role }: Pick<PlannedArm, "name" 
   role === "lock" ? `${name}, plain handler` : NO_DONE_CHECK_BASELINE;
 
 /**
- * Plans a comparison run of each lock without the "already done?" check. These are kept out of `plan.arms`, so that they do not
- * affect the verdict.
+ * Plans a comparison run of each lock without the "already done?" check. These are kept out of `plan.arms`, so that
+ * they do not affect the verdict.
  */
 export function planArmsWithoutDoneCheck({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
   const locks = hasPlainHandler ? arms.filter(({ role }) => role === "lock") : [];

@@ -23,8 +23,8 @@ export function* listFaultErrors(fault: PlannedFault, description: FaultDescript
   }
   if (fault.forMs !== undefined && !description.lasts)
     yield "this fault is instantaneous, so it cannot have a duration (forMs)";
-  // A partition's targets must be exactly the links between its two sides, because both the injection and the checks use only the
-  // targets.
+  // A partition's targets must be exactly the links between its two sides, because both the injection and the checks
+  // use only the targets.
   const links = fault.sides ? linksBetween(fault.sides).flatMap(({ names }) => names) : fault.targets;
   if (inOrder(links) !== inOrder(fault.targets))
     yield `its targets must be the links between a and b: ${inOrder(links)}`;

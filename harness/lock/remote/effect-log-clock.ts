@@ -11,8 +11,8 @@ export interface RedisClockSampler {
 }
 
 /**
- * Samples the clock of the Redis server that logs job side effects, which is the common time reference for all hosts. Every 200 ms,
- * it sends several TIME commands and reports the quickest round trip.
+ * Samples the clock of the Redis server that logs job side effects, which is the common time reference for all hosts.
+ * Every 200 ms, it sends several TIME commands and reports the quickest round trip.
  * @param now this host's monotonic clock in ns, with any origin
  * @param baseSeconds the Unix time that is subtracted from the server's replies
  */

@@ -33,7 +33,10 @@ interface HostsOptions {
   token: string;
   /** True: the token was made for this run, and has to be shown to the user. */
   tellsToken: boolean;
-  /** Identifies this build of Holdfast. Remote hosts with another build are refused, because their workers might behave differently. */
+  /**
+   * Identifies this build of Holdfast. Remote hosts with another build are refused, because their workers might behave
+   * differently.
+   */
   build: string;
   /** Numbers of the workers that run on joined hosts. */
   workers: readonly number[];
@@ -44,7 +47,9 @@ interface HostsOptions {
 
 /** How long a new connection may take to prove that it knows the token, ms. */
 const OPENING_LIMIT_MS = 5_000;
-/** How many times each host must sample the shared Redis clock, to align its timestamps, before its first worker starts. */
+/**
+ * How many times each host must sample the shared Redis clock, to align its timestamps, before its first worker starts.
+ */
 const FIRST_TRIPS = 3;
 const ALIGN_LIMIT_MS = 15_000;
 
@@ -306,7 +311,8 @@ class RemoteWorker implements ProcessHandle {
   private starting: Promise<void> | undefined;
   /**
    * The signals that the host has not confirmed yet. This is the only call to a host that has a reply. It does not use
-   * `RpcChannel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a host.
+   * `RpcChannel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a
+   * host.
    */
   private readonly pendingSignals = new Map<number, { resolve(): void; reject(error: Error): void }>();
   private alignment: ClockAlignment | undefined;
@@ -319,7 +325,10 @@ class RemoteWorker implements ProcessHandle {
     this.openedNs = options.now();
   }
 
-  /** Sends a message to the remote worker. The first message is the `load` call, which makes the host start the worker's process. */
+  /**
+   * Sends a message to the remote worker. The first message is the `load` call, which makes the host start the worker's
+   * process.
+   */
   private send(message: object): void {
     if (this.starting) {
       void this.starting.then(() =>

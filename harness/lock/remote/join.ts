@@ -132,7 +132,8 @@ class JoinedRun {
         );
         break;
       case "tell":
-        // Forward the message to the worker process unchanged. Both ends understand it, because they run the same build of Holdfast.
+        // Forward the message to the worker process unchanged. Both ends understand it, because they run the same build
+        // of Holdfast.
         this.children.get(message.child)?.port.send(message.message);
         break;
       case "signal":
@@ -205,8 +206,8 @@ class JoinedRun {
   }
 
   private async signal({ child, id, signal }: Extract<MessageToHost, { type: "signal" }>): Promise<void> {
-    // Wait until the worker process has started, because a signal for it may arrive while its network tunnels are still being
-    // opened.
+    // Wait until the worker process has started, because a signal for it may arrive while its network tunnels are still
+    // being opened.
     await this.starts.get(child);
     try {
       const started = this.children.get(child);

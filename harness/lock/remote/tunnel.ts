@@ -5,8 +5,9 @@ import type { RunServers } from "../run/run-servers.ts";
 import { authChallengeSchema, readJsonLines, sendLine, signNonce } from "./wire.ts";
 
 /**
- * The server at the end of a tunnel. Servers and proxies of a run listen on loopback only. Workers on other hosts connect to the
- * one open port of the orchestrator and name a server, and the orchestrator passes the connection on to it.
+ * The server at the end of a tunnel. Servers and proxies of a run listen on loopback only. Workers on other hosts
+ * connect to the one open port of the orchestrator and name a server, and the orchestrator passes the connection on to
+ * it.
  */
 interface TunnelTarget {
   host: string;
@@ -16,8 +17,8 @@ interface TunnelTarget {
 }
 
 /**
- * Resolves the server that a remote worker asks for to a local address: a lock server (`node:2`), the `queue`, or the log of side
- * effects (`witness`).
+ * Resolves the server that a remote worker asks for to a local address: a lock server (`node:2`), the `queue`, or the
+ * log of side effects (`witness`).
  */
 export function resolveTunnelTarget(servers: RunServers, name: string, worker: number): TunnelTarget | undefined {
   const node = nodeOf(servers, name);
@@ -30,8 +31,8 @@ export function resolveTunnelTarget(servers: RunServers, name: string, worker: n
 }
 
 function nodeOf({ lockNodes, queueNodes, witnessNode }: RunServers, name: string): LockNode | undefined {
-  // Use the queue's dedicated Redis server if there is one, and otherwise the lock's. A multi-host run starts a dedicated one only
-  // if it uses it.
+  // Use the queue's dedicated Redis server if there is one, and otherwise the lock's. A multi-host run starts a
+  // dedicated one only if it uses it.
   if (name === "queue") return queueNodes({ queueOn: "own" }).ofWorkers;
   if (name === "witness") return witnessNode;
   return lockNodes.find((_, index) => name === `node:${index + 1}`);

@@ -4,8 +4,8 @@ import { z } from "zod";
 import { WORKER_EVENTS } from "../../contracts/fault.ts";
 
 /**
- * What an orchestrator and the hosts that join it say to each other over TCP: one JSON object a line, each checked by its
- * schema. A connection begins with the orchestrator's challenge; the token itself never travels.
+ * What an orchestrator and the hosts that join it say to each other over TCP: one JSON object a line, each checked by
+ * its schema. A connection begins with the orchestrator's challenge; the token itself never travels.
  */
 export const authChallengeSchema = z.object({ type: z.literal("challenge"), nonce: z.string() });
 
@@ -51,8 +51,8 @@ export const messageToHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
   /**
-   * Tells a remote host that the servers are running, so that it starts aligning its clock with the shared Redis clock. Times are
-   * relative to the Unix time `baseSeconds`. `password` is that server's.
+   * Tells a remote host that the servers are running, so that it starts aligning its clock with the shared Redis clock.
+   * Times are relative to the Unix time `baseSeconds`. `password` is that server's.
    */
   z.object({ type: z.literal("begin"), baseSeconds: z.int(), password: z.string().optional() }),
   /**
@@ -127,8 +127,8 @@ export function sendLine(socket: Socket, message: object): void {
 const LONGEST_LINE = 64 << 20;
 
 /**
- * Reads lines of JSON from a socket. The reader may stop after any line, and then gets the bytes that came after it. A line
- * that is no JSON ends the connection.
+ * Reads lines of JSON from a socket. The reader may stop after any line, and then gets the bytes that came after it. A
+ * line that is no JSON ends the connection.
  */
 export function readJsonLines(
   socket: Socket,

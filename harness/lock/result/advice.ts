@@ -43,8 +43,8 @@ export function buildLockAdvice(
 type Note = LockUsageAdvice["notes"][number];
 
 /**
- * Estimates whether jobs overlap often enough to need a lock. It reads only one lock's rounds, because all locks get the same jobs.
- * Keys differ between rounds, so the busiest key of any round counts.
+ * Estimates whether jobs overlap often enough to need a lock. It reads only one lock's rounds, because all locks get
+ * the same jobs. Keys differ between rounds, so the busiest key of any round counts.
  */
 function worthOf(facts: readonly RoundMeasurements[], jobTimesMs: readonly number[]): LockUsageAdvice["lockWorthIt"] {
   const ofOneArm = facts.filter(({ arm }) => arm === facts[0]?.arm);
@@ -116,7 +116,9 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
     : `${seen} Another worker had the same job and waited for the lock. After acquiring the lock, check that the job has not been redelivered, or store which jobs are done.`;
 }
 
-/** Jobs that workers dropped because the key was held. The queue does not deliver them again, even if the holder fails. */
+/**
+ * Jobs that workers dropped because the key was held. The queue does not deliver them again, even if the holder fails.
+ */
 function droppedNotes(ofLocks: readonly RoundMeasurements[]): Note[] {
   const dropped = sum(ofLocks, ({ jobs }) => jobs.dropped);
   if (dropped === 0) return [];
@@ -159,8 +161,9 @@ const WORTH_IT_THRESHOLD = 0.01;
 const SHORT_JOB_MS = 100;
 
 /**
- * Whether different jobs need a lock. The mean time in the critical code, multiplied by the jobs per second, is about the chance that another job
- * runs at the same time. It is computed for all jobs, and for the busiest key. It does not count jobs that the queue delivers twice.
+ * Whether different jobs need a lock. The mean time in the critical code, multiplied by the jobs per second, is about
+ * the chance that another job runs at the same time. It is computed for all jobs, and for the busiest key. It does not
+ * count jobs that the queue delivers twice.
  */
 export function estimateNeedForLock({
   jobTimesMs,

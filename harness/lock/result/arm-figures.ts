@@ -78,8 +78,8 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
 const MAX_CALLS = 1_200;
 
 /**
- * Downsamples the acquire calls for the latency chart: half of the points are the slowest calls, and half are spread evenly over the
- * rest.
+ * Downsamples the acquire calls for the latency chart: half of the points are the slowest calls, and half are spread
+ * evenly over the rest.
  */
 function acquirePointsOf(facts: readonly RoundMeasurements[]): AcquireChartPoints {
   const all = facts.flatMap(({ acquires, round, loadStartNs }) =>

@@ -17,7 +17,9 @@ import { findGrantAfterExpiry } from "../checks/valid-grant.ts";
 export interface RoundContention {
   /** For each job whose first acquire was refused: the time from this call to the grant. */
   waitsNs: readonly number[];
-  /** The time from the end of a hold to the next grant of its key, if another worker had been refused in the meantime. */
+  /**
+   * The time from the end of a hold to the next grant of its key, if another worker had been refused in the meantime.
+   */
   nextGrantsNs: readonly number[];
   splitVotes: number;
   /** The number of Redis commands per lock hold, on the server that got the most. Undefined without a command trace. */
@@ -90,7 +92,9 @@ function waitsOf(tries: readonly AcquireAttempt[]): number[] {
   return waits;
 }
 
-/** Measures one key's delays from a release to the next grant under contention. Both lists must be sorted by start time. */
+/**
+ * Measures one key's delays from a release to the next grant under contention. Both lists must be sorted by start time.
+ */
 function nextGrants(holds: readonly LockHold[], tries: readonly AcquireAttempt[]): number[] {
   const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];
@@ -104,7 +108,10 @@ function nextGrants(holds: readonly LockHold[], tries: readonly AcquireAttempt[]
   return took;
 }
 
-/** How often several workers asked for a free key at the same time, and none got it, because each had the key on some of the servers. */
+/**
+ * How often several workers asked for a free key at the same time, and none got it, because each had the key on some of
+ * the servers.
+ */
 function splitVotes(tries: readonly AcquireAttempt[], holds: readonly LockHold[]): number {
   let votes = 0;
   let together: AcquireAttempt[] = [];

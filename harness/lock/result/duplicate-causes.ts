@@ -5,10 +5,14 @@ import { LONG_JOB_DUPLICATE_CAUSE, UNKNOWN_CAUSE } from "../../results/lock-sche
 import { addCountsByName } from "../../statistics/sums.ts";
 import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
 
-/** Counts the jobs of a round that ran twice by why the queue delivered them again: a long job, the name of a fault, or no known cause. */
+/**
+ * Counts the jobs of a round that ran twice by why the queue delivered them again: a long job, the name of a fault, or
+ * no known cause.
+ */
 export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Record<string, number> {
   const arrivals = plan.rounds.find(({ round }) => round === index.armRound.round)?.arrivals ?? [];
-  // A job that outlasts the visibility timeout is redelivered, except in BullMQ, whose worker keeps renewing its claim on the job.
+  // A job that outlasts the visibility timeout is redelivered, except in BullMQ, whose worker keeps renewing its claim
+  // on the job.
   const longestUs = plan.queue.name === "bullmq" ? Number.POSITIVE_INFINITY : plan.visibilityMs * 1e3;
   const longJobs = new Set(arrivals.filter(({ durationUs }) => durationUs > longestUs).map(({ job }) => job));
   const causes = findDuplicateJobs(index).map((duplicate) =>
@@ -26,8 +30,8 @@ function findFault({ index, effects }: DuplicateJob, visibilityNs: number): stri
     .sort((a, b) => (a.deliver.attempt ?? 0) - (b.deliver.attempt ?? 0));
   if (!first || !second) return undefined;
   const againNs = second.deliver.atNs;
-  // A paused worker records a delivery only after it resumes. The queue sent it at least one visibility timeout before the
-  // redelivery.
+  // A paused worker records a delivery only after it resumes. The queue sent it at least one visibility timeout before
+  // the redelivery.
   const sinceNs = Math.min(first.deliver.atNs, againNs - visibilityNs);
   const faults = faultWindows(index).filter(
     (window) => faultAffectsWorker(window, first.worker) && overlapsInterval(window, sinceNs, againNs),

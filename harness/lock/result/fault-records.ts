@@ -14,7 +14,9 @@ interface PlannedFaults {
   arms: readonly Pick<PlannedArm, "name" | "role">[];
 }
 
-/** Returns a record for every planned fault of the rounds that ran. It says when the fault happened, or why it did not. */
+/**
+ * Returns a record for every planned fault of the rounds that ran. It says when the fault happened, or why it did not.
+ */
 export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaults): FaultRecord[] {
   return armRounds.flatMap((armRound) => {
     const index = indexRoundEvents(armRound);
@@ -101,7 +103,10 @@ function wasCutShort({ milestones }: RoundIndex): boolean {
 /** A gap in lock grants that starts within this time after a fault is attributed to that fault. */
 const CONSEQUENCE_NS = 1e9;
 
-/** For a fault that ended a server: when workers got locks again. This is the end of the longest time without a grant after the fault. */
+/**
+ * For a fault that ended a server: when workers got locks again. This is the end of the longest time without a grant
+ * after the fault.
+ */
 export function measureRecoveryTime(
   { effects, startNs, endNs }: Pick<FaultWindow, "effects" | "startNs" | "endNs">,
   index: RoundIndex,

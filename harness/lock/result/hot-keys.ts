@@ -48,8 +48,8 @@ const lengthWithin = (span: TimeSpan, bounds: TimeSpan): number =>
   Math.max(0, Math.min(span.endNs, bounds.endNs) - Math.max(span.startNs, bounds.startNs));
 
 /**
- * How long one key was free before each grant to a worker that was already waiting. The holds are in the order of their grants.
- * Example: A calls release at 10 ms. B has waited since 4 ms, and is granted the key at 13 ms. That is 3 ms.
+ * How long one key was free before each grant to a worker that was already waiting. The holds are in the order of their
+ * grants. Example: A calls release at 10 ms. B has waited since 4 ms, and is granted the key at 13 ms. That is 3 ms.
  */
 function timeHandOvers(holds: readonly LockHold[]): number[] {
   const endsNs = sorted(holds.map(({ endNs }) => endNs));

@@ -1,4 +1,5 @@
-// Counts the duplicate jobs that occur without the "already done?" check, and picks one duplicate for the report to illustrate.
+// Counts the duplicate jobs that occur without the "already done?" check, and picks one duplicate for the report to
+// illustrate.
 import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import {
@@ -35,8 +36,8 @@ export function countDuplicatesWithoutDoneCheck(
 }
 
 /**
- * Picks the duplicate job that the report illustrates. Prefers one that happened despite the lock, because that is what surprises
- * readers.
+ * Picks the duplicate job that the report illustrates. Prefers one that happened despite the lock, because that is what
+ * surprises readers.
  */
 export function chooseDuplicateExample(
   { arms }: LockPlan,

@@ -58,7 +58,8 @@ export async function recheckStoredRun(
     : [];
   const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? explainIncompleteHistory(run) : undefined;
-  // Discard the check results if the history is incomplete, because neither the findings nor the lock's capabilities can be trusted.
+  // Discard the check results if the history is incomplete, because neither the findings nor the lock's capabilities
+  // can be trusted.
   const result = assembleLockResult(run, gap === undefined ? outcome : {}, {
     ...stored,
     durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
@@ -75,12 +76,16 @@ export function readPlan(folder: string): LockPlan {
   return readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
 }
 
-/** Extracts why a run was interrupted from its stored status text, dropping the findings, which a recheck recomputes. */
+/**
+ * Extracts why a run was interrupted from its stored status text, dropping the findings, which a recheck recomputes.
+ */
 function reasonOfInterruption(text: string): string {
   return text.replace(/ Until then: .*$/s, "");
 }
 
-/** The time from the start of a run to its last event, in ms. For a killed run, nothing else is known about its length. */
+/**
+ * The time from the start of a run to its last event, in ms. For a killed run, nothing else is known about its length.
+ */
 function recordedMs(armRounds: readonly ArmRound[]): number {
   let lastNs = 0;
   for (const { events } of armRounds) for (const { atNs } of events) lastNs = Math.max(lastNs, atNs);

@@ -3,8 +3,8 @@ import type { RoundIndex } from "../../history/round-index.ts";
 import type { RedisUsage } from "../../results/lock-schema.ts";
 
 /**
- * The Redis commands and CPU time that a lock used in a round, from Redis's counters or else from the command trace. Undefined if
- * neither was recorded.
+ * The Redis commands and CPU time that a lock used in a round, from Redis's counters or else from the command trace.
+ * Undefined if neither was recorded.
  */
 export function readRedisUsage(index: RoundIndex): RedisUsage | undefined {
   const { commands, cpuMs } = index.milestones.get("usage")?.detail ?? {};
@@ -26,7 +26,10 @@ function isFurtherKey(command: CommandDetail, before: CommandDetail | undefined)
 const TIME_OF_DAY = /(?<![\da-f])(\d{10})(?:\d{3}){0,2}(?![\da-f])/gi;
 const ONE_DAY_MS = 86_400_000;
 
-/** Whether a command of the lock carried a time of day, which may come from the clock of a worker. Undefined: there is no trace. */
+/**
+ * Whether a command of the lock carried a time of day, which may come from the clock of a worker. Undefined: there is
+ * no trace.
+ */
 export function sendsWallClockTimestamp(rounds: readonly RoundIndex[]): boolean | undefined {
   const commands = rounds.flatMap(tracedCommands);
   if (commands.length === 0) return undefined;

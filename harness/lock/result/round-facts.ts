@@ -27,7 +27,10 @@ import { measureFailovers } from "./failover.ts";
 import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
 import { measureLeases } from "./leases.ts";
 
-/** The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the start of the run. */
+/**
+ * The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the
+ * start of the run.
+ */
 export interface RoundMeasurements {
   arm: string;
   round: number;
@@ -52,8 +55,8 @@ export interface RoundMeasurements {
   /** How long each call of release took that has returned. */
   releasesNs: readonly number[];
   /**
-   * The latencies of the plain Redis PINGs sent after acquires and after releases, as a baseline for those calls. Undefined if the
-   * round sent none.
+   * The latencies of the plain Redis PINGs sent after acquires and after releases, as a baseline for those calls.
+   * Undefined if the round sent none.
    */
   referencesNs: Record<ReferenceDetail["beside"], readonly number[]> | undefined;
   /** The times from the planned arrival of a job to its first acknowledgement. */
@@ -65,7 +68,10 @@ export interface RoundMeasurements {
   holdsMs: readonly number[];
   leases: LeaseFigures | undefined;
   jobsPerKey: readonly number[];
-  /** When each executed job was completed: the time of its first acknowledgement, or of its effect if it was never acknowledged. */
+  /**
+   * When each executed job was completed: the time of its first acknowledgement, or of its effect if it was never
+   * acknowledged.
+   */
   completedNs: readonly number[];
   /** The start time of each duplicate job execution. */
   repeatedNs: readonly number[];
@@ -237,8 +243,8 @@ function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (c
 }
 
 /**
- * Collects the latencies of the plain PINGs that lock calls are compared with. They are filtered like those calls: injected pauses
- * are excluded for acquire, but not for release.
+ * Collects the latencies of the plain PINGs that lock calls are compared with. They are filtered like those calls:
+ * injected pauses are excluded for acquire, but not for release.
  */
 function readReferences(
   { references }: RoundIndex,
@@ -254,7 +260,10 @@ function readReferences(
   return tookNs;
 }
 
-/** Measures the burst after each pause: how long it took until all jobs that arrived during the pause had called acquire. */
+/**
+ * Measures the burst after each pause: how long it took until all jobs that arrived during the pause had called
+ * acquire.
+ */
 function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Map<FaultWindow, number> {
   const during = interruptionsDuring(index);
   const burstsNs = new Map<FaultWindow, number>();
@@ -312,7 +321,10 @@ function serviceOf({ deliver, acks }: JobExecution): number[] {
   return deliver && confirmed ? [confirmed.atNs - deliver.atNs] : [];
 }
 
-/** When each job was added to the queue. This is when the queue confirmed it, or when a worker got it, whichever was first. */
+/**
+ * When each job was added to the queue. This is when the queue confirmed it, or when a worker got it, whichever was
+ * first.
+ */
 function startsOf(index: RoundIndex, executions: readonly JobExecution[], startNs: number): EnqueueTiming[] {
   const stopped = faultWindows(index).filter(makesServerUnreachable);
   const delivered = firstDeliveries(executions);

@@ -69,8 +69,8 @@ export const NO_BASELINE_MESSAGE =
   "The baseline without a lock was skipped, so it is unknown whether these faults can make a job run twice. Only a run with a baseline can pass.";
 
 /**
- * Explains why the run lacks statistical power: zero duplicates prove nothing unless the baseline without a lock had some. Undefined
- * if it had enough, or the run measures only performance.
+ * Explains why the run lacks statistical power: zero duplicates prove nothing unless the baseline without a lock had
+ * some. Undefined if it had enough, or the run measures only performance.
  */
 export function whyStatisticallyUnderpowered({
   plan,
@@ -80,8 +80,8 @@ export function whyStatisticallyUnderpowered({
   if (isPerformanceOnly(plan)) return undefined;
   if (!power) return NO_BASELINE_MESSAGE;
   if (power.enough) return undefined;
-  // A lock with one fixed key needs no duplicates in the baseline: any two overlapping jobs would expose it, and the mutual
-  // exclusion check already requires such contention.
+  // A lock with one fixed key needs no duplicates in the baseline: any two overlapping jobs would expose it, and the
+  // mutual exclusion check already requires such contention.
   if (plan.arms.some(({ lock }) => hasFixedLockKey(lock.options))) return undefined;
   // Do not suggest a longer `--duration` for an interrupted run, which never reached its planned duration.
   if (interrupted !== undefined)
@@ -151,8 +151,8 @@ export function statisticalPowerOf(control: readonly RoundIndex[]): StatisticalP
 }
 
 /**
- * Computes 95% upper confidence bounds for a lock's duplicate rate: per job, per job that ran during a fault, and per period with an
- * active fault.
+ * Computes 95% upper confidence bounds for a lock's duplicate rate: per job, per job that ran during a fault, and per
+ * period with an active fault.
  */
 export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): DuplicateRateBounds {
   const perRound = rounds.map((index) => {
@@ -182,8 +182,8 @@ export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]):
 }
 
 /**
- * Selects the faults that count towards a verdict: pauses, disconnections and key losses. If the round has none, milder faults such
- * as latency count. A failover that Sentinel made is part of the fault that caused it.
+ * Selects the faults that count towards a verdict: pauses, disconnections and key losses. If the round has none, milder
+ * faults such as latency count. A failover that Sentinel made is part of the fault that caused it.
  */
 function judgedFaults(index: RoundIndex): FaultWindow[][] {
   const isInjected = ({ injected }: FaultWindow): boolean => injected?.outcome !== "observed";

@@ -65,7 +65,10 @@ const FINISH_GRACE_MS = 10_000;
 /** How long the queue may take to drain, beyond the time after which it delivers a lost job again, ms. */
 const DRAIN_GRACE_MS = 5_000;
 
-/** After an abort, how long to wait for the workers to exit. The next constant limits the wait for the log of job side effects. */
+/**
+ * After an abort, how long to wait for the workers to exit. The next constant limits the wait for the log of job side
+ * effects.
+ */
 const ABORTED_FINISH_MS = 500;
 const ABORTED_READ_MS = 3_000;
 
@@ -75,12 +78,13 @@ const CONNECTING_NS = 50e6;
 export type ArmRoundPhase = "load" | "drain" | "end";
 
 /**
- * Connects the workers, runs the load and the faults, heals the faults, drains the queue, ends the workers, and records the
- * effect log. Everything that happened is in the journals afterwards, also when the signal ended the round early.
+ * Connects the workers, runs the load and the faults, heals the faults, drains the queue, ends the workers, and records
+ * the effect log. Everything that happened is in the journals afterwards, also when the signal ended the round early.
  */
 export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   const { workers, plainHandler } = options;
-  // If the workers run two job handlers, record faults and process events in both handlers' journals, because they affect both.
+  // If the workers run two job handlers, record faults and process events in both handlers' journals, because they
+  // affect both.
   const journal = plainHandler ? teeJournal(options.journal, plainHandler.journal) : options.journal;
   try {
     const before = await runLoad(options, journal);
@@ -96,7 +100,10 @@ export async function runArmRound(options: ArmRoundOptions): Promise<void> {
 const handlersIn = (options: ArmRoundOptions): JobHandlerResources[] =>
   options.plainHandler ? [options, options.plainHandler] : [options];
 
-/** Runs a round's jobs and faults, and drains the queue. Returns Redis's counters from before the load, if they are read. */
+/**
+ * Runs a round's jobs and faults, and drains the queue. Returns Redis's counters from before the load, if they are
+ * read.
+ */
 async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<ServerCounters | undefined> {
   const { plan, round, workers, queue, trace, system, definitionOf, signal, onPhase } = options;
   const { startNs, waitUntil, readCounters } = options;
@@ -141,8 +148,8 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
     mark(journal, "load-end", journal.now(), readBusyShare && { busyShare: readBusyShare() });
     const faultsOver = driver.allOver();
     if (queue && round.faults.some(({ takeoverWaitMs }) => takeoverWaitMs)) {
-      // A fault may last until another worker takes over the paused holder's lock. End it once the queue is empty, because no
-      // takeover can happen then.
+      // A fault may last until another worker takes over the paused holder's lock. End it once the queue is empty,
+      // because no takeover can happen then.
       const drained = drainQueue(queue, Number.POSITIVE_INFINITY, takeoversOver.signal);
       await Promise.race([faultsOver, drained]).finally(() => takeoversOver.abort());
     }
@@ -177,7 +184,10 @@ async function recordUsage(before: ServerCounters, options: ArmRoundOptions): Pr
   if (usage) mark(journal, "usage", undefined, usage);
 }
 
-/** Records an event if a server is still unreachable after all faults have been healed, which makes the run inconclusive. */
+/**
+ * Records an event if a server is still unreachable after all faults have been healed, which makes the run
+ * inconclusive.
+ */
 async function verifyAnswers({ answers }: ArmRoundOptions, journal: Journal): Promise<void> {
   try {
     await answers();
@@ -230,7 +240,8 @@ const DRAIN_POLL_MS = 40;
 
 /**
  * Waits until nothing is waiting or pending in the queue, for at most `limitMs`.
- * @param promoteEveryMs how often scheduled retries are made due. A worker whose clock was ahead has scheduled them too late
+ * @param promoteEveryMs how often scheduled retries are made due. A worker whose clock was ahead has scheduled them too
+ * late
  */
 async function drainQueue(
   queue: QueueProducer,
@@ -255,8 +266,8 @@ async function drainQueue(
 const POLL_MS = 100;
 
 /**
- * Records each Sentinel failover as a fault, because it explains later events even though it was not injected. The fault lasts until
- * the old primary steps down. Returns a function that stops recording.
+ * Records each Sentinel failover as a fault, because it explains later events even though it was not injected. The
+ * fault lasts until the old primary steps down. Returns a function that stops recording.
  */
 async function recordFailovers(
   { nodes, sentinelGroup }: Pick<RunningTopology, "nodes" | "sentinelGroup">,

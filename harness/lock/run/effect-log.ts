@@ -3,8 +3,8 @@ import type { EffectOutcome, Witness } from "../../contracts/job.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 
 /**
- * One side effect that a job performed, as recorded in the effect log. Two entries from different executions of a job reveal a
- * duplicate.
+ * One side effect that a job performed, as recorded in the effect log. Two entries from different executions of a job
+ * reveal a duplicate.
  */
 export interface EffectLogEntry extends EffectOwner {
   effect: string;
@@ -84,11 +84,11 @@ export interface EffectLogClient {
 }
 
 /**
- * The Lua script that records a job's side effect. It is idempotent: a resent effect gets the same `accepted` as the first time.
- * KEYS: log, seen, document.
- * ARGV: execution, effect, job, key, fencing token or "", mode, value, document name, version that the execution read or "".
- * Modes: `record` only logs; `write` also sets a shared document; `fenced` rejects the write if its token is below the highest so
- * far; `unfenced` makes the same comparison, but accepts the write.
+ * The Lua script that records a job's side effect. It is idempotent: a resent effect gets the same `accepted` as the
+ * first time. KEYS: log, seen, document.
+ * ARGV: execution, effect, job, key, fencing token or "", mode, value, document name, version that the execution read
+ * or "". Modes: `record` only logs; `write` also sets a shared document; `fenced` rejects the write if its token is
+ * below the highest so far; `unfenced` makes the same comparison, but accepts the write.
  * Returns {first, accepted}.
  */
 const EFFECT = `
@@ -177,12 +177,18 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
   };
 }
 
-/** The Redis keys in which jobs record their side effects. Their database holds nothing else, and is flushed before each round. */
+/**
+ * The Redis keys in which jobs record their side effects. Their database holds nothing else, and is flushed before each
+ * round.
+ */
 const effectLogKeys = {
   /** Stream: one entry per effect, in the order in which they reached the effect log. */
   log: "witness:log",
   /** A Redis hash from each recorded side effect to its outcome, so that a resent effect is not logged twice. */
   seen: "witness:seen",
-  /** The Redis hash that stores a document which jobs write to: its value, its version and the highest fencing token seen. */
+  /**
+   * The Redis hash that stores a document which jobs write to: its value, its version and the highest fencing token
+   * seen.
+   */
   document: (name: string) => `witness:document:${name}`,
 } as const;

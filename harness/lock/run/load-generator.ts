@@ -5,13 +5,13 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { type Journal, nullJournal } from "../../history/journal.ts";
 
 /**
- * Node's timers can be up to 1 ms late, so the load generator wakes this early, and covers the rest with short blocking sleeps
- * (naps).
+ * Node's timers can be up to 1 ms late, so the load generator wakes this early, and covers the rest with short blocking
+ * sleeps (naps).
  */
 const WAKE_EARLY_US = 1_200;
 /**
- * The longest blocking sleep. The event loop runs between sleeps, so replies are read at most this late. Busy-waiting would take a
- * whole core from the workers.
+ * The longest blocking sleep. The event loop runs between sleeps, so replies are read at most this late. Busy-waiting
+ * would take a whole core from the workers.
  */
 const NAP_US = 200;
 /** The longest blocking sleep while a job awaits the queue's confirmation. */
@@ -19,7 +19,10 @@ const NAP_WHILE_UNCONFIRMED_US = 50;
 /** How much longer than requested a short blocking sleep takes, because of the kernel's timer slack. */
 const NAP_SLACK_US = 60;
 
-/** Precise sleeps cost CPU time before every job. If the mean gap between jobs is below this, a timer sends them in batches instead. */
+/**
+ * Precise sleeps cost CPU time before every job. If the mean gap between jobs is below this, a timer sends them in
+ * batches instead.
+ */
 const MIN_GAP_FOR_NAPS_US = 4_000;
 /** A generator that is behind its schedule still lets the event loop read replies after this many jobs. */
 const MAX_BATCH = 200;
@@ -108,8 +111,8 @@ export function produceJobs(
 }
 
 /**
- * Runs the open loop for some milliseconds with a queue that does nothing. JavaScript that runs for the first time is compiled
- * first, which would make the first jobs of a round late.
+ * Runs the open loop for some milliseconds with a queue that does nothing. JavaScript that runs for the first time is
+ * compiled first, which would make the first jobs of a round late.
  */
 export async function warmUpProducer(): Promise<void> {
   const journal = nullJournal(process.hrtime.bigint());

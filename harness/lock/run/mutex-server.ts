@@ -52,7 +52,10 @@ export async function startMutexServer(): Promise<MutexServer> {
 
 /** Who holds which key. A holder is any value that identifies a client, such as its connection. */
 interface KeyHolders<Holder> {
-  /** Locks the key and returns its ownership token. Returns undefined if the key is already locked, even by the same holder. */
+  /**
+   * Locks the key and returns its ownership token. Returns undefined if the key is already locked, even by the same
+   * holder.
+   */
   acquire(key: string, holder: Holder): number | undefined;
   /** Unlocks the key. Returns false if the token does not own it. */
   release(key: string, token: number): boolean;

@@ -35,26 +35,30 @@ export interface PlannedArmRound {
   plainHandler?: PlannedArmRound | undefined;
 }
 
-/** Lists the rounds of every lock and no-lock baseline in planned order, followed by the extra failure tests (trials). */
+/**
+ * Lists the rounds of every lock and no-lock baseline in planned order, followed by the extra failure tests (trials).
+ */
 export function listArmRounds(plan: LockPlan): PlannedArmRound[] {
   return [...listOwnRounds(plan), ...listTrialRounds(plan.trials)];
 }
 
 /**
- * Orders the rounds of a run. Sequential rounds keep the plan's balanced order, so that drift in the machine's speed favors neither
- * a lock nor its baseline. Concurrent rounds start longest first, so that all end at about the same time.
+ * Orders the rounds of a run. Sequential rounds keep the plan's balanced order, so that drift in the machine's speed
+ * favors neither a lock nor its baseline. Concurrent rounds start longest first, so that all end at about the same
+ * time.
  */
 export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArmRound[] {
   const plannedRounds = listArmRounds(plan);
   if (!isConcurrent) return plannedRounds;
-  // Only the default faults hit both handlers alike. A fault that is aimed at one grant or command could miss the judged handler.
+  // Only the default faults hit both handlers alike. A fault that is aimed at one grant or command could miss the
+  // judged handler.
   const rounds = plan.profile === "article" ? shareWorkers(plannedRounds) : plannedRounds;
   return rounds.toSorted((a, b) => b.plan.roundMs - a.plan.roundMs);
 }
 
 /**
- * Runs the handlers with and without the "already done?" check in the same workers. The user's modules are not shared, because they
- * may have a fixed key, a pool or other state, through which the second handler would change the verdict.
+ * Runs the handlers with and without the "already done?" check in the same workers. The user's modules are not shared,
+ * because they may have a fixed key, a pool or other state, through which the second handler would change the verdict.
  */
 function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
   const shared = plannedRounds.map((armRound): PlannedArmRound => {
@@ -190,7 +194,10 @@ export function startWorkersForRound(
   return workers;
 }
 
-/** Passes the address of the run's in-memory mutex server to the built-in `mutex-server` lock. Other locks are returned unchanged. */
+/**
+ * Passes the address of the run's in-memory mutex server to the built-in `mutex-server` lock. Other locks are returned
+ * unchanged.
+ */
 function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): PlannedArm {
   const { lock } = arm;
   if (lock.name !== MUTEX_SERVER) return arm;

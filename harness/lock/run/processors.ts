@@ -1,7 +1,10 @@
 import { cpus } from "node:os";
 import { sum } from "../../statistics/sums.ts";
 
-/** Starts measuring the machine's CPU utilization. The returned function gives the busy fraction so far, or undefined if unavailable. */
+/**
+ * Starts measuring the machine's CPU utilization. The returned function gives the busy fraction so far, or undefined if
+ * unavailable.
+ */
 export function watchCpuUtilization(): () => number | undefined {
   const before = readTimes();
   return () => {

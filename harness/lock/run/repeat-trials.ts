@@ -8,8 +8,8 @@ import { isSameFailureTrial, judgeFailureTrials } from "../judge-trials.ts";
 const MAX_ATTEMPTS = 3;
 
 /**
- * Plans a retry of each extra failure test (trial) that failed to produce the situation it was meant to test. Locks that have
- * already failed are skipped.
+ * Plans a retry of each extra failure test (trial) that failed to produce the situation it was meant to test. Locks
+ * that have already failed are skipped.
  * @param trials all trials that have run, with retries after their first attempts
  * @param folder the run folder, which still has their event journals
  */

@@ -15,7 +15,9 @@ export interface RunResources {
   servers: RunServers;
   spareServers: readonly RunServers[];
   startProcess: StartWorkerProcess;
-  /** Closes all but one set of servers and workers, because even idle servers wake up often enough to skew a benchmark. */
+  /**
+   * Closes all but one set of servers and workers, because even idle servers wake up often enough to skew a benchmark.
+   */
   closeSpares(): Promise<void>;
   close(): Promise<void>;
 }
@@ -26,7 +28,9 @@ export interface ServerSetOptions extends Omit<RunServersOptions, "keyPrefix"> {
 
 interface ResourceOptions extends ServerSetOptions {
   hosts: RemoteHosts | undefined;
-  /** True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes. */
+  /**
+   * True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes.
+   */
   isSweep: boolean;
 }
 
@@ -68,8 +72,9 @@ export async function startServerSets(options: ServerSetOptions, runIds: readonl
 }
 
 /**
- * Chooses how many independent sets of Redis servers to start, each of which runs one round at a time. Three are enough for a single
- * built-in lock, whose two job handlers share their rounds. A lock in another language has many extra failure tests, which mostly wait.
+ * Chooses how many independent sets of Redis servers to start, each of which runs one round at a time. Three are enough
+ * for a single built-in lock, whose two job handlers share their rounds. A lock in another language has many extra
+ * failure tests, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
@@ -80,12 +85,15 @@ function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOption
   return locks.length === 1 && locks.every(isBuiltInWorkload) ? 3 : 4;
 }
 
-/** The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall behind. */
+/**
+ * The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall
+ * behind.
+ */
 const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
 
 /**
- * True if a plan's rounds may run concurrently. That requires a light load and some faults, because fault-free rounds measure
- * performance.
+ * True if a plan's rounds may run concurrently. That requires a light load and some faults, because fault-free rounds
+ * measure performance.
  */
 export function canRunRoundsConcurrently({ load, workers, rounds }: LockPlan): boolean {
   const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && workers <= LIGHT_LOAD.workers;

@@ -20,13 +20,16 @@ export interface FaultProxyNetwork {
   faults: FaultNetwork;
   nodes: NodeNetwork;
   /**
-   * Returns the source address or ports that identify a worker's connections to the fault proxy. Call it after adding the Redis
-   * nodes. Absent if the proxy cannot tell clients apart.
+   * Returns the source address or ports that identify a worker's connections to the fault proxy. Call it after adding
+   * the Redis nodes. Absent if the proxy cannot tell clients apart.
    */
   markOf?(worker: number): ProxyClientIdentity;
   /** Maps each client address that Redis sees to the workers that used it. Absent if the proxy does not report this. */
   owners?: ReadonlyMap<string, readonly ClientAddressOwner[]>;
-  /** Subscribes to each Redis request and reply that passes the proxy, if the run traces commands there instead of with MONITOR. */
+  /**
+   * Subscribes to each Redis request and reply that passes the proxy, if the run traces commands there instead of with
+   * MONITOR.
+   */
   onExchange?(listener: (exchange: Exchange) => void): void;
   /** Rejects when the proxy ends by itself. */
   died: Promise<never>;
@@ -47,12 +50,15 @@ export function openFaultProxyNetwork(options: RunNetworkOptions): Promise<Fault
   return toxiproxyUrl === undefined ? ownProxy(options) : toxiproxy(toxiproxyUrl, options);
 }
 
-/** The fault proxy is set up for at least this many workers, so that test cases with different worker counts can share one proxy. */
+/**
+ * The fault proxy is set up for at least this many workers, so that test cases with different worker counts can share
+ * one proxy.
+ */
 export const MIN_PROXY_CLIENTS = 8;
 
 /**
- * The most workers remembered for one client address. The operating system reuses ports, so several workers may use an address in
- * turn.
+ * The most workers remembered for one client address. The operating system reuses ports, so several workers may use an
+ * address in turn.
  */
 const MAX_OWNERS = 8;
 
@@ -111,8 +117,8 @@ function byAddresses(addNode: AddNode): Pick<FaultProxyNetwork, "nodes" | "markO
 }
 
 /**
- * Identifies clients by a dedicated proxy port per client and node, for clients that cannot choose their source address. Clients are
- * still given each node's shared address, the only one that sentinels and replicas know.
+ * Identifies clients by a dedicated proxy port per client and node, for clients that cannot choose their source
+ * address. Clients are still given each node's shared address, the only one that sentinels and replicas know.
  */
 function byListeners(addNode: AddNode, clients: readonly string[]): Pick<FaultProxyNetwork, "nodes" | "markOf"> {
   const ownPorts = new Map<string, Record<number, number>>(clients.map((client) => [client, {}]));
@@ -130,7 +136,9 @@ function byListeners(addNode: AddNode, clients: readonly string[]): Pick<FaultPr
   };
 }
 
-/** True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server. */
+/**
+ * True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server.
+ */
 export function targetsServerToServerLinks(
   { name, targets, parameters }: Pick<PlannedFault, "name" | "targets" | "parameters">,
   topology: TopologyName,

@@ -36,8 +36,8 @@ export interface RunServers {
   /** The lock's servers, bypassing the proxy. A server on a Unix socket is still proxied. */
   directNodes: readonly LockNode[];
   /**
-   * Returns the addresses of the job queue's Redis server. Each plan chooses whether the queue shares the lock's server or has its
-   * own.
+   * Returns the addresses of the job queue's Redis server. Each plan chooses whether the queue shares the lock's server
+   * or has its own.
    */
   queueNodes(plan: Pick<LockPlan, "queueOn">): QueueNodes;
   witnessNode: LockNode;
@@ -48,14 +48,18 @@ export interface RunServers {
   proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
   mutexAddress: string;
-  /** Returns the source address or ports that a worker must use, so that the fault proxy can attribute its connections. */
+  /**
+   * Returns the source address or ports that a worker must use, so that the fault proxy can attribute its connections.
+   */
   markOf(worker: number): { mark?: ProxyClientIdentity };
   /**
    * Waits until every server answers again, at the address that workers use.
    * @throws Error that names a server that does not answer
    */
   answers(): Promise<void>;
-  /** Resets the lock's and the queue's Redis servers between rounds. The log of job side effects is cleared separately. */
+  /**
+   * Resets the lock's and the queue's Redis servers between rounds. The log of job side effects is cleared separately.
+   */
   empty(): Promise<void>;
   /** Rejects when a server or the proxy ends by itself. */
   broken: Promise<never>;
@@ -89,7 +93,9 @@ const ANSWER_LIMIT_MS = 10_000;
 /** How long sentinels may take to agree on a primary, failed attempts to promote one included, ms. */
 const FAILOVER_LIMIT_MS = 20_000;
 
-/** Starts every server of a plan, or connects to those of the user, and starts the proxy in front of the lock's nodes. */
+/**
+ * Starts every server of a plan, or connects to those of the user, and starts the proxy in front of the lock's nodes.
+ */
 export async function startRunServers(options: RunServersOptions): Promise<RunServers> {
   const { plan, redis, supervisor, temporaryFolder, externalServers } = options;
   const password = makeRedisPassword();
@@ -285,8 +291,8 @@ export async function prepareServerEnvironment(
 }
 
 /**
- * The machine features that the main rounds' faults require. The extra failure tests (trials) use only faults that run on any
- * machine.
+ * The machine features that the main rounds' faults require. The extra failure tests (trials) use only faults that run
+ * on any machine.
  */
 function needsOf({ rounds }: LockPlan): Set<MachineNeed> {
   const names = new Set(rounds.flatMap(({ faults }) => faults.map(({ name }) => name)));

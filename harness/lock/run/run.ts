@@ -31,22 +31,37 @@ export interface RunRoundsOptions extends WorkerSetup {
   signal: AbortSignal;
   /** Further sets of servers, on which other rounds can run at the same time. */
   spareServers?: readonly RunServers[] | undefined;
-  /** True if a lock's rounds may run alongside other rounds, because they only count duplicate jobs and measure no latency. */
+  /**
+   * True if a lock's rounds may run alongside other rounds, because they only count duplicate jobs and measure no
+   * latency.
+   */
   isConcurrent?: boolean | undefined;
-  /** Supplies extra failure tests (trials) that are not known at the start of the run. Called once all planned rounds have started. */
+  /**
+   * Supplies extra failure tests (trials) that are not known at the start of the run. Called once all planned rounds
+   * have started.
+   */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
-  /** Called whenever all extra failure tests (trials) have ended. Returns a retry for each one whose planned failure did not occur. */
+  /**
+   * Called whenever all extra failure tests (trials) have ended. Returns a retry for each one whose planned failure did
+   * not occur.
+   */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockRunProgress): void;
   /** Resolves when the search in virtual time ends. Rounds that need the whole machine wait for this promise. */
   searchEnded?: Promise<void> | undefined;
-  /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
+  /**
+   * True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at
+   * once.
+   */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number;
 }
 
-/** The most server sets in use while the simulated search runs. The search needs as much memory and CPU as several workers. */
+/**
+ * The most server sets in use while the simulated search runs. The search needs as much memory and CPU as several
+ * workers.
+ */
 const SETS_BESIDE_SEARCH = 3;
 
 /** A set of servers. It runs one round at a time. */
@@ -113,8 +128,8 @@ export function earlyEnd(
 }
 
 /**
- * Runs test rounds in order, each on the first free set of Redis servers. While a timing-sensitive round generates load, other
- * rounds may only drain their job queues:
+ * Runs test rounds in order, each on the first free set of Redis servers. While a timing-sensitive round generates
+ * load, other rounds may only drain their job queues:
  *
  * ```
  * servers        | load 1 | drain 1 |       | load 3 | drain 3 |
@@ -193,8 +208,8 @@ class RoundScheduler {
   }
 
   /**
-   * True if no other load may run during this round, because it is sensitive to timing: it measures lock latency, replays a defect,
-   * or retries a failure test.
+   * True if no other load may run during this round, because it is sensitive to timing: it measures lock latency,
+   * replays a defect, or retries a failure test.
    */
   private runsAlone({ arm, trial }: PlannedArmRound): boolean {
     if (trial) return trial.defect !== undefined || trial.isRepeat === true;
@@ -214,7 +229,10 @@ class RoundScheduler {
     }
   }
 
-  /** Resolves when the next round may start its workers: once this round's load has begun, or has ended if it runs alone. */
+  /**
+   * Resolves when the next round may start its workers: once this round's load has begun, or has ended if it runs
+   * alone.
+   */
   private begin(index: number, serverSet: ServerSet, workers: RoundWorkers): Promise<void> {
     const { options, plannedRounds } = this;
     const armRound = plannedRounds[index] as PlannedArmRound;
@@ -235,10 +253,10 @@ class RoundScheduler {
 const FIRST_CREATION_MS = 10_000;
 
 /**
- * Has one worker create each lock under test and acquire a key, before any load. So a lock that cannot be created, breaks its
- * contract, or cannot log in is reported at once, and not in the middle of a run.
- * `commands/module-probe.ts` cannot find these mistakes. It creates the lock before any server runs, because the plan depends
- * on what the lock can do.
+ * Has one worker create each lock under test and acquire a key, before any load. So a lock that cannot be created,
+ * breaks its contract, or cannot log in is reported at once, and not in the middle of a run.
+ * `commands/module-probe.ts` cannot find these mistakes. It creates the lock before any server runs, because the plan
+ * depends on what the lock can do.
  */
 async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunRoundsOptions): Promise<void> {
   const locks = plannedRounds.filter(({ round, arm }) => round === plannedRounds[0]?.round && arm.role === "lock");

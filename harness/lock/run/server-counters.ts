@@ -12,8 +12,8 @@ export interface ServerCounters {
 }
 
 /**
- * True if Redis's counters reflect only the workload. Faults, tracing, replicas, sentinels and other clients would add their own
- * commands.
+ * True if Redis's counters reflect only the workload. Faults, tracing, replicas, sentinels and other clients would add
+ * their own commands.
  */
 export const hasOnlyWorkloadCommands = ({ topology, trace, rounds }: LockPlan): boolean =>
   (topology === "single" || topology === "redlock") && !trace && rounds.every(({ faults }) => faults.length === 0);

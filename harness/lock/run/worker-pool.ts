@@ -4,8 +4,8 @@ import type { WorkerAssignment } from "../messages.ts";
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
 
 /**
- * Reuses worker processes, because starting one takes more processor time than most rounds. A process returns to the pool only if it
- * ended its work normally and left nothing open.
+ * Reuses worker processes, because starting one takes more processor time than most rounds. A process returns to the
+ * pool only if it ended its work normally and left nothing open.
  */
 export interface WorkerPool {
   start: StartWorkerProcess;
@@ -25,8 +25,8 @@ type ReuseRule = (before: WorkerAssignment, next: WorkerAssignment) => boolean;
 const hasSameLock: ReuseRule = (before, next) => before.arm.lock.path === next.arm.lock.path;
 
 /**
- * A user's module may keep state, so its process is never reused. A lock in another language keeps its state in a process that ends
- * with the round. A host name is fixed at process start.
+ * A user's module may keep state, so its process is never reused. A lock in another language keeps its state in a
+ * process that ends with the round. A host name is fixed at process start.
  */
 export const canReuseWorkerProcess: ReuseRule = ({ arm: { lock }, plan }, next) =>
   (isBuiltInWorkload(lock) || isBridged(lock)) &&

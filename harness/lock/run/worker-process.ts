@@ -34,14 +34,18 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** Undefined: the process is on another machine. */
   readonly pid: number | undefined;
   readonly assignment: WorkerAssignment;
-  /** Resolves when the modules of the assignment are loaded. Rejects with the worker's reason when it cannot load them. */
+  /**
+   * Resolves when the modules of the assignment are loaded. Rejects with the worker's reason when it cannot load them.
+   */
   readonly loaded: Promise<void>;
   /**
    * Creates the lock and connects. Returns the templates of the lock's Redis keys; null: they are not known.
    * @param limitMs how long createLock may wait for something
    */
   connect(limitMs?: number): Promise<readonly KeyTemplate[] | null>;
-  /** Acquires a key once, and releases it. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
+  /**
+   * Acquires a key once, and releases it. Rejects with a WorkerRefusal when the lock cannot reach its server or log in.
+   */
   tryLock(): Promise<void>;
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
@@ -100,8 +104,8 @@ export interface ConnectedProcess extends ProcessHandle {
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
 const ANSWER_LIMIT_MS = 20_000;
 /**
- * A backstop timeout for worker steps that enforce their own time limit, such as loading the lock. These steps have already
- * succeeded in another process, so only an overloaded machine takes this long.
+ * A backstop timeout for worker steps that enforce their own time limit, such as loading the lock. These steps have
+ * already succeeded in another process, so only an overloaded machine takes this long.
  */
 const BUSY_LIMIT_MS = 180_000;
 /** How long a lock in another language may take to start, ms. It may import a whole application. */
@@ -176,7 +180,8 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       channel.notify("block", durationMs);
     },
     async finish() {
-      // Wait for startup first. A connection that completed after shutdown would leak into the next round that reuses the process.
+      // Wait for startup first. A connection that completed after shutdown would leak into the next round that reuses
+      // the process.
       await starting.catch(() => {});
       const stays = await channel.call("finish", recycle !== undefined).then(
         () => true,
@@ -234,8 +239,8 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
     exited,
     port,
     onTrigger: () => {},
-    // Signal the whole process group, which includes any bridge to another language. SIGTERM spares the bridge, because the worker
-    // needs it to finish its jobs.
+    // Signal the whole process group, which includes any bridge to another language. SIGTERM spares the bridge, because
+    // the worker needs it to finish its jobs.
     signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killProcessGroup(child, name)),
     async stop() {
       killProcessGroup(child, "SIGSTOP");
@@ -316,8 +321,8 @@ interface TriggerListeners {
 }
 
 /**
- * Reads the lines in which a worker reports events that faults wait for. If the worker stops itself, the line is passed on only
- * when it has stopped: a SIGCONT before that would have no effect, and the worker would stay stopped for ever.
+ * Reads the lines in which a worker reports events that faults wait for. If the worker stops itself, the line is passed
+ * on only when it has stopped: a SIGCONT before that would have no effect, and the worker would stay stopped for ever.
  */
 export function readFaultTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTrigger }: TriggerListeners): void {
   let rest = "";
@@ -340,28 +345,42 @@ export function readFaultTriggers(stream: NodeJS.ReadableStream, { untilStopped,
 const MAX_CRASHES = 5;
 
 /**
- * How long to wait for each worker to start consuming, since a fault may already have paused it. Workers start sequentially, and the
- * queue serves the longest waiter, so worker 1 gets the first job and a replay's faults hit the same workers.
+ * How long to wait for each worker to start consuming, since a fault may already have paused it. Workers start
+ * sequentially, and the queue serves the longest waiter, so worker 1 gets the first job and a replay's faults hit the
+ * same workers.
  */
 const IN_TURN_MS = 50;
 
 type TriggersFor = (worker: number, isReplacement?: boolean) => ArmedTrigger[];
 
-/** The worker processes that run one round for a lock or a no-lock baseline. A process that dies is replaced by a new one. */
+/**
+ * The worker processes that run one round for a lock or a no-lock baseline. A process that dies is replaced by a new
+ * one.
+ */
 export interface RoundWorkers {
-  /** The handles through which faults pause or kill workers. Each acts on the worker's current process, even after a restart. */
+  /**
+   * The handles through which faults pause or kill workers. Each acts on the worker's current process, even after a
+   * restart.
+   */
   readonly targets: readonly FaultWorker[];
   /** Starts the processes, which load their modules and do not connect yet. May be called again, to wait for it. */
   load(): Promise<void>;
   /**
-   * Connects the workers. Returns the templates of the lock's keys. Without a journal, nothing is recorded of the workers.
+   * Connects the workers. Returns the templates of the lock's keys. Without a journal, nothing is recorded of the
+   * workers.
    * @param limitMs how long createLock may take
    */
   connect(journal?: Journal, limitMs?: number): Promise<readonly KeyTemplate[] | null>;
-  /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
+  /**
+   * Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log
+   * in.
+   */
   tryLock(): Promise<void>;
   takeJobs(triggersFor: TriggersFor): Promise<void>;
-  /** Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected its lock. */
+  /**
+   * Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected
+   * its lock.
+   */
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   /** Measures the lock's best-case cost on the first worker. */
   measureBestCase(): Promise<BestCaseCost | undefined>;
@@ -376,7 +395,10 @@ export interface RoundWorkers {
   /** How often all workers have called the lock in this benchmark. */
   countCalls(): Promise<LockCallCounts>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
-  /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
+  /**
+   * Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their
+   * names.
+   */
   finish(limitMs: number): Promise<string[]>;
   /** Kills all workers, including paused ones. */
   kill(): void;
@@ -467,7 +489,8 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       void next.takeJobs(triggersOf(next.assignment.worker, true));
       record(next, "ready");
     } catch (error) {
-      // Ignore the startup error if an injected fault killed the new process, because `endAndReplace` then starts another.
+      // Ignore the startup error if an injected fault killed the new process, because `endAndReplace` then starts
+      // another.
       if (!endedByFault.has(next)) throw error;
     }
   }
@@ -522,7 +545,8 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       triggersOf = triggersFor;
       for (const process of processes) {
         const begun = process.takeJobs(triggersFor(process.assignment.worker));
-        // Wait for each worker to subscribe to the job queue before starting the next, except with `--rate max`, which has no queue.
+        // Wait for each worker to subscribe to the job queue before starting the next, except with `--rate max`, which
+        // has no queue.
         if (process.assignment.plan.load.kind !== "max") await awaitWithTimeout(IN_TURN_MS, begun, () => {});
       }
     },

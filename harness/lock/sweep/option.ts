@@ -7,8 +7,8 @@ import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
 export interface ParsedSweepOption {
   of: SweptOption;
   /**
-   * The values to sweep, in ascending order, with rates in jobs per second and times in ms. If undefined, the sweep looks for the
-   * highest sustained rate, or the shortest safe TTL.
+   * The values to sweep, in ascending order, with rates in jobs per second and times in ms. If undefined, the sweep
+   * looks for the highest sustained rate, or the shortest safe TTL.
    */
   values: readonly number[] | undefined;
 }

@@ -17,32 +17,40 @@ export interface PlannedSweep {
   of: SweptOption;
   /** The values to sweep. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
-  /** True if Holdfast chose the values, to find the shortest safe TTL. Some are meant to fail, so only the confirmations are judged. */
+  /**
+   * True if Holdfast chose the values, to find the shortest safe TTL. Some are meant to fail, so only the confirmations
+   * are judged.
+   */
   choosesTtl?: boolean;
   first: SweepStep;
-  /** The round length from the options. If undefined, each round is just long enough to detect a backlog at its rate. */
+  /**
+   * The round length from the options. If undefined, each round is just long enough to detect a backlog at its rate.
+   */
   roundMs: number | undefined;
   /** How many jobs a round of a rate sweep needs, so that its limits have enough samples. */
   minJobsPerRound: number;
   planOf(step: SweepStep): LockPlan;
 }
 
-/** The rate search ends when the failed rate is within this factor of the sustained rate, which takes three bisections of a doubling. */
+/**
+ * The rate search ends when the failed rate is within this factor of the sustained rate, which takes three bisections
+ * of a doubling.
+ */
 const PRECISION = 1.1;
 const LOWEST_RATE = 1;
 /** The search goes no lower than the rate at which a round collects its samples in this time. */
 const LONGEST_SAMPLING_S = 20;
 const HIGHEST_RATE = 100_000;
 /**
- * The fewest jobs per round when searching for the highest sustainable rate. Overload is detected once the backlog grows by 5 jobs
- * over half of the load, so two such rounds detect a 5% shortfall.
+ * The fewest jobs per round when searching for the highest sustainable rate. Overload is detected once the backlog
+ * grows by 5 jobs over half of the load, so two such rounds detect a 5% shortfall.
  */
 const JOBS_A_ROUND = 100;
 /** Simulated sweep rounds have a fixed job count, because they need no warm-up, and their cost grows with each job. */
 const JOBS_A_VIRTUAL_ROUND = 300;
 /**
- * When searching for the highest sustainable rate, a round lasts at least this many job durations, so that startup is over before
- * the backlog is measured in its second quarter.
+ * When searching for the highest sustainable rate, a round lasts at least this many job durations, so that startup is
+ * over before the backlog is measured in its second quarter.
  */
 const JOB_TIMES_A_ROUND = 5;
 
@@ -79,8 +87,8 @@ export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]
 }
 
 /**
- * Doubles the rate while it is sustained, and then bisects. All rates lie on one logarithmic grid, so that different locks and
- * sweeps are measured at the same rates. Example: 250, 500, 1,000 (overloaded), 707, 841 (overloaded), 771.
+ * Doubles the rate while it is sustained, and then bisects. All rates lie on one logarithmic grid, so that different
+ * locks and sweeps are measured at the same rates. Example: 250, 500, 1,000 (overloaded), 707, 841 (overloaded), 771.
  */
 function nextRate(points: readonly SweepPoint[], { first, minJobsPerRound }: PlannedSweep): number | undefined {
   const firstRate = first.value;

@@ -1,4 +1,5 @@
-// The load and the values of `--sweep ttl`. Both follow from the job times, so that jobs of minutes cost no more than jobs of seconds.
+// The load and the values of `--sweep ttl`. Both follow from the job times, so that jobs of minutes cost no more than
+// jobs of seconds.
 import { formatDurationMs } from "../../core/config/units.ts";
 import { DEFAULT_SIZES, WORKER_PAUSE_MS } from "../../faults/profiles.ts";
 import type { SweepPoint } from "../../results/lock-schema.ts";
@@ -6,7 +7,10 @@ import { adviseTtlForStepMs, adviseTtlMs, findShortestSafeTtlMs, roundTtlUpMs } 
 import type { LockOptionValues } from "../options.ts";
 
 const JOBS_A_STEP = 150;
-/** The share of the workers' slots that the jobs would fill if all took the longest time. The rest absorbs crashes and pauses. */
+/**
+ * The share of the workers' slots that the jobs would fill if all took the longest time. The rest absorbs crashes and
+ * pauses.
+ */
 const SLOT_SHARE = 0.6;
 /** The queue redelivers the longest job about this often. Each redelivery tests whether the lease still lasts. */
 const REDELIVERIES = 20;
@@ -35,10 +39,15 @@ export function chooseTtlSweepDefaults(
 }
 
 const CANDIDATES = 6;
-/** The shortest TTL is at least the longest job divided by this. A shorter one would need too many renewals to simulate. */
+/**
+ * The shortest TTL is at least the longest job divided by this. A shorter one would need too many renewals to simulate.
+ */
 const MOST_LEASES_A_JOB = 60;
 
-/** Lists the TTLs to try, in equal ratios: from one that a pause outlasts, to one that covers the longest job and both pauses. */
+/**
+ * Lists the TTLs to try, in equal ratios: from one that a pause outlasts, to one that covers the longest job and both
+ * pauses.
+ */
 export function listCandidateTtlsMs(values: LockOptionValues, longestJobMs: number): number[] {
   const { pause = DEFAULT_SIZES.pause, renewEvery = 0, commandTimeout = 0 } = values;
   const floorMs = Math.max(renewEvery, commandTimeout);
@@ -50,7 +59,10 @@ export function listCandidateTtlsMs(values: LockOptionValues, longestJobMs: numb
   return [...new Set([...shorter, longestMs])].filter((ttlMs) => ttlMs > floorMs);
 }
 
-/** A longer TTL to try if the longest candidate left too little room, as happens with a slow lock or the user's own faults. */
+/**
+ * A longer TTL to try if the longest candidate left too little room, as happens with a slow lock or the user's own
+ * faults.
+ */
 export function nextLongerTtlMs(points: readonly SweepPoint[]): number | undefined {
   if (points.length > CANDIDATES || findShortestSafeTtlMs(points) !== undefined) return undefined;
   const advisedMs = adviseTtlForStepMs(points.at(-1)!);

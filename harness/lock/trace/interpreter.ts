@@ -18,7 +18,10 @@ export type TraceEventSink = (atNs: number, entry: { key?: string | undefined; d
 interface InterpreterOptions {
   node: number;
   readKey: LockNameReader;
-  /** Identifies a connection's owner: a worker's number, a fault, or the tracer itself (`own`, not recorded). Undefined if unknown. */
+  /**
+   * Identifies a connection's owner: a worker's number, a fault, or the tracer itself (`own`, not recorded). Undefined
+   * if unknown.
+   */
   senderOf(client: string): number | "own" | "fault" | undefined;
   connectedNsOf?(client: string): number | undefined;
   timeErrorNs?: number;
@@ -31,8 +34,8 @@ export const parseWorkerNumber = (source: string | undefined): number | undefine
 /** Longer texts of scripts are cut to this many characters. */
 const SCRIPT_LENGTH = 64;
 /**
- * Traced Redis arguments are truncated to this length. It is generous, because a lock's token may be at the end of a long JSON
- * value.
+ * Traced Redis arguments are truncated to this length. It is generous, because a lock's token may be at the end of a
+ * long JSON value.
  */
 export const MAX_ARGUMENT_LENGTH = 512;
 const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
@@ -42,8 +45,8 @@ const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
 const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
 
 /**
- * Creates a parser for one node's MONITOR lines, which must arrive in order. A command inside a script inherits the script's sender
- * and arguments.
+ * Creates a parser for one node's MONITOR lines, which must arrive in order. A command inside a script inherits the
+ * script's sender and arguments.
  */
 export function createMonitorInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedRedisCommand[] {
   const { node, readKey, senderOf, connectedNsOf, timeErrorNs } = options;
@@ -59,7 +62,8 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
     const inner = client === "lua";
     const runsScript = isScript(command);
     if (!inner) {
-      // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not judged.
+      // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not
+      // judged.
       sender = args.some((arg) => arg.includes(NO_DONE_CHECK_KEY_PREFIX)) ? "own" : senderOf(client);
       connectedNs = connectedNsOf?.(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
@@ -98,7 +102,10 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
 
 const cut = (text: string) => (text.length > MAX_ARGUMENT_LENGTH ? text.slice(0, MAX_ARGUMENT_LENGTH) : text);
 
-/** A short name for a script: its beginning and its digest. Scripts that release and scripts that renew often begin alike. */
+/**
+ * A short name for a script: its beginning and its digest. Scripts that release and scripts that renew often begin
+ * alike.
+ */
 function nameOf(script: string): string {
   if (script.length <= SCRIPT_LENGTH) return script;
   if (script !== named.script) {

@@ -12,8 +12,8 @@ export interface KeyTemplate {
 const PROBES = ["holdfast-key-1", "holdfast-other-key-23"] as const;
 
 /**
- * Infers how a lock builds its Redis keys, from two sample names. Undefined if the keys do not contain the name, as when it is
- * hashed.
+ * Infers how a lock builds its Redis keys, from two sample names. Undefined if the keys do not contain the name, as
+ * when it is hashed.
  */
 export function inferKeyTemplates(lock: Pick<Lock, "redisKeys">): KeyTemplate[] | undefined {
   const [first, second] = PROBES.map((probe) =>
@@ -38,8 +38,8 @@ function isWhole(templates: readonly (KeyTemplate | undefined)[] | undefined): t
 const MANY = 200;
 const LONG = "holdfast-".padEnd(300, "k");
 /**
- * Groups of lock names that a faulty lock may map to one key: they differ only in case, after 300 characters, or in punctuation. The
- * last group exposes locks that spread all names over a few keys.
+ * Groups of lock names that a faulty lock may map to one key: they differ only in case, after 300 characters, or in
+ * punctuation. The last group exposes locks that spread all names over a few keys.
  */
 const SIMILAR_NAMES: readonly (readonly string[])[] = [
   ["holdfast-Key", "holdfast-key"],

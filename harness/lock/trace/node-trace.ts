@@ -16,7 +16,9 @@ import type { ProxyTrace } from "./proxy-trace.ts";
 
 /** The trace of one node: what happens to the keys of locks there. */
 interface NodeTrace {
-  /** Waits until everything is recorded that the node did before this call, but at most `limitMs`. Then ends the trace. */
+  /**
+   * Waits until everything is recorded that the node did before this call, but at most `limitMs`. Then ends the trace.
+   */
   stop(limitMs: number): Promise<void>;
 }
 
@@ -27,8 +29,8 @@ interface NodeTraceOptions {
   isCluster: boolean;
   templates: readonly KeyTemplate[];
   /**
-   * Gives the time for the next event, ns since the start of the run. No two events have the same, so that their order is
-   * kept.
+   * Gives the time for the next event, ns since the start of the run. No two events have the same, so that their order
+   * is kept.
    */
   stamp(atNs: bigint): number;
   record: TraceEventSink;
@@ -46,8 +48,8 @@ export interface ClientAddressOwner {
 const NEEDED_EVENTS = "Exe";
 
 /**
- * Traces a node. MONITOR shows the commands, keyspace events show which keys expire or are evicted, and a poller reads the keys
- * that are there.
+ * Traces a node. MONITOR shows the commands, keyspace events show which keys expire or are evicted, and a poller reads
+ * the keys that are there.
  * @throws Error when the server does not allow it
  */
 async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
@@ -132,8 +134,8 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
         const forNs = Number(nowNs - (blindSinceNs ?? lastLineNs));
         record(stamp(nowNs), { detail: { kind: "gap", node, forNs } });
       }
-      // Record which worker owned each connection once more at the end, because on a busy machine MONITOR can show commands before
-      // the proxy has reported their sender.
+      // Record which worker owned each connection once more at the end, because on a busy machine MONITOR can show
+      // commands before the proxy has reported their sender.
       for (const address of seenAddresses) {
         const owners = ownersOf(address).map(({ worker, sinceNs }) => ({ worker, sinceNs: Number(sinceNs - startNs) }));
         if (owners.length > 0) record(stamp(nowNs), { detail: { kind: "owners", node, client: address, owners } });
@@ -147,8 +149,8 @@ const PROMPT_REPLY_NS = 20e6;
 const MAX_CLOCK_READINGS = 20;
 
 /**
- * Sends TIME until a reply arrives promptly. Command times are calibrated against the least delayed trace event, and on a busy
- * machine every MONITOR line can be late. Undefined if the server refuses TIME.
+ * Sends TIME until a reply arrives promptly. Command times are calibrated against the least delayed trace event, and on
+ * a busy machine every MONITOR line can be late. Undefined if the server refuses TIME.
  */
 async function readServerClock(client: Redis): Promise<{ serverMs: number; receivedNs: bigint } | undefined> {
   for (let reading = 1; ; reading += 1) {
@@ -174,7 +176,9 @@ function watchingClient({ direct }: RedisNodeHandle): Redis {
   return client;
 }
 
-/** Subscribes to keyspace events. On servers that the run started, it enables them first, and again after each restart. */
+/**
+ * Subscribes to keyspace events. On servers that the run started, it enables them first, and again after each restart.
+ */
 async function listen(
   {
     handle,
@@ -253,12 +257,14 @@ function connectionsOf(client: Redis): OwnConnections {
 }
 
 /**
- * Polls the value and PTTL of a node's known keys. Poll replies use another connection than MONITOR, and may overtake its output.
- * Each poll therefore includes an ECHO marker, and is recorded where that marker appears in MONITOR.
+ * Polls the value and PTTL of a node's known keys. Poll replies use another connection than MONITOR, and may overtake
+ * its output. Each poll therefore includes an ECHO marker, and is recorded where that marker appears in MONITOR.
  */
 interface Poller {
   saw(command: CommandDetail, key: string | undefined): void;
-  /** True if this ECHO argument, seen in MONITOR output, marks a read of the lock keys that has not been recorded yet. */
+  /**
+   * True if this ECHO argument, seen in MONITOR output, marks a read of the lock keys that has not been recorded yet.
+   */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: PollTime): void;
   /** Drops the pending key polls after a gap in the trace, because their ECHO markers were lost. */

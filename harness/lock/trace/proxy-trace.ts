@@ -8,15 +8,15 @@ import { createMonitorInterpreter, parseWorkerNumber, type TraceEventSink } from
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 
 /**
- * The keyless commands that are replayed in the Redis model, because they affect later commands. Others, such as AUTH, are neither
- * replayed nor recorded.
+ * The keyless commands that are replayed in the Redis model, because they affect later commands. Others, such as AUTH,
+ * are neither replayed nor recorded.
  */
 const REPEATED = /^(EVAL|FCALL|SCRIPT$|FUNCTION$|SELECT$|UNWATCH$|EXEC$)/i;
 
 /**
- * Traces a server without MONITOR. The proxy sees requests and replies, but not what a script did, so each request is replayed in
- * the Redis model. The model's commands form the trace. Once its reply differs from the server's, the keys involved are marked as
- * unknown.
+ * Traces a server without MONITOR. The proxy sees requests and replies, but not what a script did, so each request is
+ * replayed in the Redis model. The model's commands form the trace. Once its reply differs from the server's, the keys
+ * involved are marked as unknown.
  */
 export class ProxyTrace {
   private readonly node: number;
@@ -41,7 +41,10 @@ export class ProxyTrace {
     });
   }
 
-  /** Starts tracing a new round. Clears the Redis model's keys but keeps its script cache, as happens on the real server. */
+  /**
+   * Starts tracing a new round. Clears the Redis model's keys but keeps its script cache, as happens on the real
+   * server.
+   */
   start(templates: readonly KeyTemplate[], recorder: { record: TraceEventSink; stamp(atNs: bigint): number }): void {
     const { node } = this;
     this.model.start(Number.NEGATIVE_INFINITY);
@@ -118,6 +121,8 @@ export class ProxyTrace {
   }
 }
 
-/** Only the kind of reply is compared, because times and counters differ between the Redis model and the real server. */
+/**
+ * Only the kind of reply is compared, because times and counters differ between the Redis model and the real server.
+ */
 const kindOf = ({ value, texts }: ReplySummary): string =>
   typeof value === "number" ? String(Math.sign(value)) : (value ?? (texts.length > 0 ? "text" : "status"));

@@ -10,8 +10,8 @@ interface Document {
 }
 
 /**
- * Records jobs' side effects in memory during a simulation. It mirrors the Lua script `EFFECT`, which records them in Redis in a
- * real run.
+ * Records jobs' side effects in memory during a simulation. It mirrors the Lua script `EFFECT`, which records them in
+ * Redis in a real run.
  */
 export class SimulatedEffectLog {
   private readonly log: EffectLogEntry[] = [];

@@ -39,8 +39,8 @@ export function isolateEnvPerProcess(): void {
 }
 
 /**
- * Removes the `process` listeners that a simulated process added when it exits, so that they neither pile up nor fire in the next
- * schedule.
+ * Removes the `process` listeners that a simulated process added when it exits, so that they neither pile up nor fire
+ * in the next schedule.
  */
 export function removeListenersOnProcessExit(): void {
   process.setMaxListeners(0).on("newListener", (event: string, listener: () => void) => {

@@ -6,8 +6,8 @@ import { tryReadJsonFile } from "../../core/text-file.ts";
 import { listImports, readSource } from "../call/imports.ts";
 
 /**
- * A package with more JavaScript than this is cached across simulated processes, because evaluating it takes longer than running a
- * schedule.
+ * A package with more JavaScript than this is cached across simulated processes, because evaluating it takes longer
+ * than running a schedule.
  */
 const LARGE_BYTES = 100_000;
 /** A package with more dependencies than this counts as slow to load, even if it has little code of its own. */
@@ -34,8 +34,8 @@ const VALIDATOR = /^(zod|joi|yup|valibot|envalid|convict|class-validator|@t3-oss
 const OF_ONE_PROCESS = /(random\w*|nanoid|(?<!\.)uuid\w*|v4|Date\.now)\(|process\.pid/;
 
 /**
- * True if the file validates an application's settings, and can be shared between processes. Rebuilding its schema can take three
- * quarters of a search's time.
+ * True if the file validates an application's settings, and can be shared between processes. Rebuilding its schema can
+ * take three quarters of a search's time.
  */
 function validatesSettings(file: string): boolean {
   if (!SETTINGS_FILE.test(file) || OF_LOCKS.test(basename(file)) || OF_ONE_PROCESS.test(readSource(file))) return false;

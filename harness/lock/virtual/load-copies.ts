@@ -25,12 +25,13 @@ import { jobFromModule, lockFactoryFromModule } from "../worker/lock-worker.ts";
 import { IsolatedVirtualProcess, isolateEnvPerProcess, removeListenersOnProcessExit } from "./hosted-process.ts";
 import { isCachedAcrossProcesses } from "./lasting-modules.ts";
 
-// Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
+// Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are
+// as few as possible:
 //
 //   built-in workloads, slow packages   one for all workers. They keep no state
 //   large packages, settings schemas    one for each worker, unless they concern Redis or locks
-//   other modules of the user           one for each process, because many keep their client in a variable or on `globalThis`
-//   libraries of built-in workloads     one for each process. For example, simple-redis-mutex keeps a connection in a variable
+//   other modules of the user           one for each process, because many keep their client in a variable
+//   libraries of built-in workloads     one for each process: simple-redis-mutex keeps a connection in a variable
 
 /** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
 interface Paths {
@@ -42,14 +43,14 @@ interface Paths {
 }
 
 /**
- * Loads the modules for a new simulated worker process. Call it inside that process, so that it owns the timers that the modules
- * start.
+ * Loads the modules for a new simulated worker process. Call it inside that process, so that it owns the timers that
+ * the modules start.
  */
 export type LoadWorkloads = () => Promise<WorkloadModules>;
 
 /**
- * Further packages that all simulated workers share: another installation of Holdfast, and the slow-loading node-redis 3 and
- * msgpackr (used by BullMQ).
+ * Further packages that all simulated workers share: another installation of Holdfast, and the slow-loading node-redis
+ * 3 and msgpackr (used by BullMQ).
  */
 const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 
@@ -74,7 +75,8 @@ function createOwnHost(): LoaderHost {
   isolateEnvPerProcess();
   emulateRedisRestApi(() => currentSimulation().time.current);
   const outside: LoaderHost["outside"] = (work) => {
-    // Reset the infinite-loop watchdog, because transpiling a large application for the first time can exceed its time limit.
+    // Reset the infinite-loop watchdog, because transpiling a large application for the first time can exceed its time
+    // limit.
     reportProgress();
     return withRealFileSystem(work);
   };
@@ -87,7 +89,10 @@ const realPaths = new Map<string, string>();
 const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
 
-/** Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host names */
+/**
+ * Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host
+ * names
+ */
 export async function loadModulesPerSimulatedProcess(
   { workers, ...paths }: Paths & { workers: number },
   hosts: readonly (string | undefined)[] = [],
@@ -135,8 +140,8 @@ interface Copy {
 }
 
 /**
- * Loads a private copy of the user's modules and packages for one simulated worker. The returned function reloads the user's modules
- * for each new process.
+ * Loads a private copy of the user's modules and packages for one simulated worker. The returned function reloads the
+ * user's modules for each new process.
  */
 async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   const first = new Loader(ownHost);
@@ -149,7 +154,8 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   // Carry over the variables set by cached packages, which may have read a `.env` file and will not be evaluated again.
   const setByPackages = Object.fromEntries([...whole.assigned].filter(([name]) => !own?.assigned.has(name)));
 
-  // Cache packages across processes only if loading them starts no timers, because each process needs its own copy of such timers.
+  // Cache packages across processes only if loading them starts no timers, because each process needs its own copy of
+  // such timers.
   let keepsPackages = own !== undefined && own.timers >= whole.timers;
   async function loadForProcess(): Promise<WorkloadModules> {
     setMissingEnv(copy.variables);
@@ -158,8 +164,8 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
       try {
         return await loadOwnModules();
       } catch {
-        // A cached package's state can break a reload, for example by rejecting a duplicate metric name. Reload the packages too
-        // from now on.
+        // A cached package's state can break a reload, for example by rejecting a duplicate metric name. Reload the
+        // packages too from now on.
         keepsPackages = false;
       }
     }
@@ -183,11 +189,15 @@ interface LoadEffects {
   assigned: Map<string, string | undefined>;
 }
 
-/** Loads modules in a separate simulation, because they may wait for a timer or for Redis, and reports their side effects. */
+/**
+ * Loads modules in a separate simulation, because they may wait for a timer or for Redis, and reports their side
+ * effects.
+ */
 async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<LoadEffects> {
   const before = currentSimulation();
   const time = new VirtualTime();
-  // Give each worker a different random stream, because packages generate ids while they load, and these must not collide.
+  // Give each worker a different random stream, because packages generate ids while they load, and these must not
+  // collide.
   const random = randomStream(copy.number, "modules").float;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, random, network });

@@ -5,8 +5,8 @@ import { runTasksOnAllCores } from "./process.ts";
 import type { LongRunPartResult } from "./simulation-server.ts";
 
 /**
- * Simulates and checks, on all cores, the remaining shorter runs (parts) of a long simulation. Results arrive in order, whatever the
- * number of processes.
+ * Simulates and checks, on all cores, the remaining shorter runs (parts) of a long simulation. Results arrive in order,
+ * whatever the number of processes.
  * @param onPart returns true to end the simulation
  */
 export function simulateRestOfLongRun(

@@ -9,13 +9,19 @@ import type { LockSimulationRpcHandler } from "./simulation-server.ts";
 
 export type SimulationProcess = WatchedProcess<LockSimulationRpcHandler>;
 
-/** Starts a process in which lock plans are carried out in virtual time. What a lock prints is dropped, as in a real worker. */
+/**
+ * Starts a process in which lock plans are carried out in virtual time. What a lock prints is dropped, as in a real
+ * worker.
+ */
 export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =>
   startWatchedProcess("harness/lock/virtual/entry.js", "ignore", owner);
 
 /** A generous memory budget for one simulation process. */
 const BYTES_A_PROCESS = 600e6;
-/** Modules that are loaded again and again can leave listeners and other state behind. So a process that has grown to this size is replaced. */
+/**
+ * Modules that are loaded again and again can leave listeners and other state behind. So a process that has grown to
+ * this size is replaced.
+ */
 const FULL_BYTES = 400e6;
 
 interface Tasks {

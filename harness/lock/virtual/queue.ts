@@ -31,7 +31,9 @@ interface Consumer {
   take(message: Message, attempt: number): void;
 }
 
-/** True if the much faster `SimulatedQueue` can replace the plan's queue. Other queues run their real code and scripts. */
+/**
+ * True if the much faster `SimulatedQueue` can replace the plan's queue. Other queues run their real code and scripts.
+ */
 export const usesSimulatedQueue = ({ queue, faultsReachQueue }: LockPlan): boolean =>
   queue.name === "streams" && !faultsReachQueue;
 
@@ -92,7 +94,8 @@ export class SimulatedQueue {
 
   private join(context: QueueContext, process: VirtualProcess, handler: DeliveryHandler): Consumer {
     const { random } = currentSimulation();
-    // Real timers fire up to about 2 ms late. If all workers polled at the same moments, a refused job would always go to the same worker.
+    // Real timers fire up to about 2 ms late. If all workers polled at the same moments, a refused job would always go
+    // to the same worker.
     const pollsEveryNs = Math.round((context.claimIntervalMs + 2 * random()) * 1e6);
     const consumer: Consumer = {
       context,
@@ -110,7 +113,8 @@ export class SimulatedQueue {
         const delivery = this.deliveryOf(message, attempt, context.consumer);
         void handler(delivery).finally(() =>
           this.network.ask(this.process, () => {
-            // A consumer that had no free job slot starts waiting only now, so it goes to the back of the line for new messages.
+            // A consumer that had no free job slot starts waiting only now, so it goes to the back of the line for new
+            // messages.
             if (consumer.free === 0) this.moveToEnd(consumer);
             consumer.free += 1;
             this.serve();
@@ -152,7 +156,9 @@ export class SimulatedQueue {
     this.schedulePoll();
   }
 
-  /** Schedules the next poll for the time at which the oldest message becomes overdue. Earlier polls would find nothing. */
+  /**
+   * Schedules the next poll for the time at which the oldest message becomes overdue. Earlier polls would find nothing.
+   */
   private schedulePoll(): void {
     const [oldest] = this.pending.values();
     if (this.nextPoll?.run || !oldest) return;

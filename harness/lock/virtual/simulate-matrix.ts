@@ -95,8 +95,8 @@ async function simulateCell(
     header: { schema: "harness.history/1", runId: cell.id, startedAt, startedAtMonotonicNs: "0" },
     scenarios: workloads.scenarios,
     scenario: cell.scenario.name,
-    // Store a passing test's events only if a single lock and scenario was selected, as in a replay. For all combinations they would
-    // take hundreds of MB.
+    // Store a passing test's events only if a single lock and scenario was selected, as in a replay. For all
+    // combinations they would take hundreds of MB.
     writesAnyHistory: cells.every((other) => other.lock === cell.lock && other.scenario === cell.scenario),
   });
   return { ...outcome, durationMs: Math.round(performance.now() - startedMs) };

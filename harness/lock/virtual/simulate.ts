@@ -34,7 +34,10 @@ export interface PlanToSimulate extends Pick<RoundToSimulate, "areTimersExact" |
   startProcess: LoadWorkerModules;
 }
 
-/** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
+/**
+ * Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have
+ * been called.
+ */
 export async function simulateRounds({
   plan,
   seed = plan.seed,
@@ -70,13 +73,13 @@ export interface RoundToSimulate {
 }
 
 /**
- * Simulates one round of a lock or no-lock baseline, and emits each event as soon as it is recorded, so a few are out of time order.
- * The same input gives byte-identical events.
+ * Simulates one round of a lock or no-lock baseline, and emits each event as soon as it is recorded, so a few are out
+ * of time order. The same input gives byte-identical events.
  */
 export async function streamSimulatedRoundEvents(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = usesSimulatedQueue(options.plan) ? undefined : await loadQueueProducer(options.plan);
-  // A client stored in the user's module keeps its simulation reachable forever. Clearing the listener lets the events be
-  // garbage-collected.
+  // A client stored in the user's module keeps its simulation reachable forever. Clearing the listener lets the events
+  // be garbage-collected.
   let listener: OnEvent | undefined = onEvent;
   await runInVirtualTime({ connectProducer, ...options }, (event) => listener?.(event));
   listener = undefined;
@@ -182,7 +185,10 @@ async function runRound(
   await mutex?.close();
 }
 
-/** Starts counting the simulated servers' commands. The returned function reads the counts without advancing virtual time. */
+/**
+ * Starts counting the simulated servers' commands. The returned function reads the counts without advancing virtual
+ * time.
+ */
 function countCommands(servers: readonly SimulatedServer[]): () => Promise<ServerCounters> {
   const calls: Record<string, number> = {};
   for (const server of servers) {
@@ -210,7 +216,10 @@ function packagesWithTimers({ timerOrigins }: VirtualProcess): string[] {
   return [...new Set(packages)].filter((name) => name !== "holdfast");
 }
 
-/** Adds what only a simulation knows to an event: who left timers open, and for how long a grant was preceded by no reply. */
+/**
+ * Adds what only a simulation knows to an event: who left timers open, and for how long a grant was preceded by no
+ * reply.
+ */
 function withSimulatedFacts({ op, phase, detail }: JournalEntry, process: VirtualProcess): HistoryEvent["detail"] {
   if (detail?.leftOpen) return { ...detail, leftBy: packagesWithTimers(process) };
   const silentForNs = process.time.nowNs - process.lastReceivedNs;
@@ -226,8 +235,8 @@ function journalOn(
   let closed = false;
   const record: Journal["record"] = (entry, of = entry) => {
     if (closed || process.state === "ended") return;
-    // List the fields explicitly, because object spread would take a tenth of the run time. A uniform object shape also speeds up
-    // the checks.
+    // List the fields explicitly, because object spread would take a tenth of the run time. A uniform object shape also
+    // speeds up the checks.
     const event: Record<keyof HistoryEvent, unknown> = {
       atNs: entry.atNs ?? process.time.nowNs,
       round: who.round,

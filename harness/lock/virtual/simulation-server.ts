@@ -33,7 +33,10 @@ type CellOrder = Omit<HistoryCheckRequest, "judge"> &
     writesAnyHistory: boolean;
   };
 
-/** The RPC interface of the child process that runs lock simulations. Not to be confused with `SimulatedServer`, a simulated Redis. */
+/**
+ * The RPC interface of the child process that runs lock simulations. Not to be confused with `SimulatedServer`, a
+ * simulated Redis.
+ */
 export class LockSimulationRpcHandler {
   /**
    * Simulates one round of a lock or no-lock baseline, and writes its events to a file.
@@ -53,7 +56,8 @@ export class LockSimulationRpcHandler {
 
   /** Simulates and checks one segment of a long run. Its plan must have no extra failure tests (trials). */
   async judge(plan: LockPlan, meta: LockRunMeta): Promise<LongRunPartResult> {
-    // Collect the previous simulation's events now, while that is cheap. V8 would wait until the heap is several times as large.
+    // Collect the previous simulation's events now, while that is cheap. V8 would wait until the heap is several times
+    // as large.
     collectGarbage();
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
@@ -63,8 +67,8 @@ export class LockSimulationRpcHandler {
   }
 
   /**
-   * Simulates one lock in one scenario, checks it, and writes its history. The outcome's duration is 0, because this process has
-   * only a virtual clock.
+   * Simulates one lock in one scenario, checks it, and writes its history. The outcome's duration is 0, because this
+   * process has only a virtual clock.
    */
   async runCell(plan: LockPlan, order: CellOrder): Promise<MatrixCellOutcome> {
     const { folder, header, writesAnyHistory } = order;

@@ -10,8 +10,8 @@ import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, parseWorkerNumber } from
 import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.ts";
 
 /**
- * Records the commands of simulated Redis servers. Unlike a real trace, it has no gaps, and knows each command's sender and exact
- * time.
+ * Records the commands of simulated Redis servers. Unlike a real trace, it has no gaps, and knows each command's sender
+ * and exact time.
  */
 export function traceSimulatedRedisServers(
   servers: readonly SimulatedServer[],

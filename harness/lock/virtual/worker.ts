@@ -15,7 +15,10 @@ import type { SimulatedEffectLog } from "./effect-log.ts";
 import { IsolatedVirtualProcess } from "./hosted-process.ts";
 import type { SimulatedQueue } from "./queue.ts";
 
-/** Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds of one lock. */
+/**
+ * Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds
+ * of one lock.
+ */
 export type LoadWorkerModules = (worker: number) => WorkloadModules | Promise<WorkloadModules>;
 
 /** What the workers of a simulation share. */
@@ -32,7 +35,10 @@ export interface SimulatedWorkerEnvironment {
   addressOf(worker: number): string;
 }
 
-/** The simulated delay of the message that tells a worker to block its event loop. As in a real run, the job has started by then. */
+/**
+ * The simulated delay of the message that tells a worker to block its event loop. As in a real run, the job has started
+ * by then.
+ */
 const MESSAGE_NS = 1e6;
 
 /** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */
@@ -159,12 +165,15 @@ export function startSimulatedWorker(
   };
 }
 
-/** Caches each lock's capabilities and key collisions, which are slow to compute. One lock may run in thousands of plans. */
+/**
+ * Caches each lock's capabilities and key collisions, which are slow to compute. One lock may run in thousands of
+ * plans.
+ */
 const knownFacts = new WeakMap<LoadWorkerModules, ReturnType<typeof describeLockForChecks> & { simulated: true }>();
 
 /**
- * Creates the hooks by which a simulated worker triggers faults at events such as acquiring a lock. If the fault pauses the worker,
- * its code waits there until it is resumed.
+ * Creates the hooks by which a simulated worker triggers faults at events such as acquiring a lock. If the fault pauses
+ * the worker, its code waits there until it is resumed.
  */
 function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => void): Triggers {
   const triggers = createTriggers(

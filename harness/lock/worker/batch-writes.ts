@@ -2,8 +2,8 @@ import { Socket } from "node:net";
 import { interceptConnect } from "../../core/intercept-connect.ts";
 
 /**
- * Makes each new connection combine its writes from one event loop turn into a single write. This works below the client library, so
- * it applies to every lock. Returns the function that turns it off for later connections.
+ * Makes each new connection combine its writes from one event loop turn into a single write. This works below the
+ * client library, so it applies to every lock. Returns the function that turns it off for later connections.
  */
 export function batchSocketWrites(): () => void {
   return interceptConnect(Socket.prototype, (socket) => ({ afterConnectCall: () => batchWritesOf(socket) }));

@@ -18,8 +18,8 @@ import {
 } from "./contract-answers.ts";
 
 /**
- * Classifies each acquire or release outcome for the recorded history: `ok` (succeeded), `fail` (failed) or `info` (outcome
- * unknown).
+ * Classifies each acquire or release outcome for the recorded history: `ok` (succeeded), `fail` (failed) or `info`
+ * (outcome unknown).
  */
 const PHASES = {
   granted: "ok",
@@ -40,8 +40,8 @@ const formatTook = (tookNs: number | undefined): string =>
   tookNs === undefined ? "" : `,"detail":{"tookNs":${tookNs}}`;
 
 /**
- * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes or `cycles`
- * are done. Each cycle has a key of its own, unless there are `hotKeys`.
+ * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes
+ * or `cycles` are done. Each cycle has a key of its own, unless there are `hotKeys`.
  */
 export function runClosedLoopLoad(
   worker: ConnectedWorker,
@@ -67,7 +67,10 @@ export function runClosedLoopLoad(
     return worker.lock.routine && !holds ? runRoutineLane(worker, worker.lock.routine, lane) : runLane(worker, lane);
   }
 
-  /** Calls a lock such as `withLock` directly. Splitting it into acquire and release would add several promises to each cycle. */
+  /**
+   * Calls a lock such as `withLock` directly. Splitting it into acquire and release would add several promises to each
+   * cycle.
+   */
   async function runRoutineLane(
     { journal, assignment, reference }: ConnectedWorker,
     routine: NonNullable<Lock["routine"]>,
@@ -196,7 +199,10 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
   );
 }
 
-/** Also rejects a lock that calls its job twice, because `--rate max` has no jobs check that could report it. @throws LockContractError */
+/**
+ * Also rejects a lock that calls its job twice, because `--rate max` has no jobs check that could report it. @throws
+ * LockContractError
+ */
 function validateCycleRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   if (readErrorOfLockResult(validateReleaseResult(answer, path)) === CALLED_TWICE) throw calledTwiceError(path);
   return answer;

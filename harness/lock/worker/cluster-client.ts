@@ -2,8 +2,8 @@ import type { Lock } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 
 /**
- * How many keys to lock when checking that a lock's client supports Redis Cluster. A single-node client reaches a third of the keys,
- * so it passes with a probability of 1 in 59,049.
+ * How many keys to lock when checking that a lock's client supports Redis Cluster. A single-node client reaches a third
+ * of the keys, so it passes with a probability of 1 in 59,049.
  */
 const KEYS_TRIED = 10;
 

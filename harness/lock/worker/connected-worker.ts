@@ -39,8 +39,8 @@ export interface ConnectedWorker
 }
 
 /**
- * How long timers and connections may take to end after everything was closed, ms. It is longer than the 2 s after which
- * ioredis gives up a connection that does not end.
+ * How long timers and connections may take to end after everything was closed, ms. It is longer than the 2 s after
+ * which ioredis gives up a connection that does not end.
  */
 const LEFTOVERS_LIMIT_MS = 2_500;
 /** The timeout for the lock's `close()`. All faults have been healed by then. */
@@ -60,8 +60,8 @@ interface WorkerEnvironment {
   /** The second job handler, without the "already done?" check, if the worker runs one. */
   plainHandler?: HandlerSetup | undefined;
   /**
-   * Opens the connection for the PINGs that lock latency is compared with. Absent in virtual time, where machine speed does not
-   * matter.
+   * Opens the connection for the PINGs that lock latency is compared with. Absent in virtual time, where machine speed
+   * does not matter.
    */
   connectReference?(): PingLatencyProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
@@ -219,8 +219,8 @@ const LEFTOVER_KINDS = new Set([
 const LEFTOVER_POLL_MS = 10;
 
 /**
- * Takes a snapshot of the open resources. The returned function waits up to `limitMs` for newer resources to close, and lists the
- * kinds that remain open.
+ * Takes a snapshot of the open resources. The returned function waits up to `limitMs` for newer resources to close, and
+ * lists the kinds that remain open.
  */
 export function watchLeakedHandles(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),
@@ -238,8 +238,8 @@ export function watchLeakedHandles(
 }
 
 /**
- * A reconnecting client alternates between a socket and a timer, so the leak check treats them as interchangeable. A module may
- * create such a client while it loads.
+ * A reconnecting client alternates between a socket and a timer, so the leak check treats them as interchangeable. A
+ * module may create such a client while it loads.
  */
 const WHILE_RECONNECTING: Readonly<Record<string, string>> = { Timeout: "TCPSocketWrap", TCPSocketWrap: "Timeout" };
 
@@ -261,8 +261,8 @@ const MAX_POLLS = 20;
 const POLL_MS = 5;
 
 /**
- * Counts the open timers and connections. The returned function resolves with true if the count returns to this level within 0.1 s,
- * which makes the process safe to reuse.
+ * Counts the open timers and connections. The returned function resolves with true if the count returns to this level
+ * within 0.1 s, which makes the process safe to reuse.
  */
 export function watchOpenResources(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),

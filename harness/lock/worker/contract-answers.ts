@@ -2,7 +2,9 @@ import type { AcquireOutcome, ExtendOutcome, LostListener, ReleaseOutcome } from
 import { messageOf } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
 
-/** The lock gave an answer that its contract does not allow, so that it cannot be judged. The message names the file. */
+/**
+ * The lock gave an answer that its contract does not allow, so that it cannot be judged. The message names the file.
+ */
 export class LockContractError extends Error {
   override readonly name = "ContractBreach";
 }
@@ -36,7 +38,9 @@ export function validateReleaseResult(answer: ReleaseOutcome, path: string): Rel
 export const readReportedDuration = ({ tookNs }: { tookNs?: number | undefined }): { tookNs: number } | undefined =>
   Number.isSafeInteger(tookNs) ? { tookNs: tookNs! } : undefined;
 
-/** The error message of an extend or release result. A lock may always include the field, and leave it empty on success. */
+/**
+ * The error message of an extend or release result. A lock may always include the field, and leave it empty on success.
+ */
 export function readErrorOfLockResult(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
   if (!("error" in answer)) return undefined;
   const hasFailed = ["failed", "unknown"].includes(answer.outcome);

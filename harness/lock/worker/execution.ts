@@ -77,8 +77,8 @@ export async function executeDeliveredJob(delivery: Delivery, tools: JobExecutio
     return;
   }
   const performing = perform(hold, delivery, execution, tools, record);
-  // Send the PING that acquire latency is compared with only after the job has started, so that it delays neither the "already
-  // done?" check nor the job.
+  // Send the PING that acquire latency is compared with only after the job has started, so that it delays neither the
+  // "already done?" check nor the job.
   tools.reference?.sample("acquire");
   const failure = await performing;
   if (failure) {
@@ -87,9 +87,9 @@ export async function executeDeliveredJob(delivery: Delivery, tools: JobExecutio
   }
   if (marker) await setMarker(marker, record);
   if (assignment.plan.ack === "after") return await releaseThenAcknowledge(hold, delivery, tools, record);
-  // A job with an unconfirmed acknowledgement may be redelivered, so keep the lock and retry the acknowledgement. Give up without
-  // releasing once both the lease and the visibility timeout have passed. If the lock has no expiry or may renew itself, retry
-  // forever.
+  // A job with an unconfirmed acknowledgement may be redelivered, so keep the lock and retry the acknowledgement. Give
+  // up without releasing once both the lease and the visibility timeout have passed. If the lock has no expiry or may
+  // renew itself, retry forever.
   const { lease, renewal } = tools.lock.capabilities;
   const expires = lease !== "connection" && lease !== "own" && renewal !== "auto";
   const giveUpAtNs = Math.max(leaseEndsAtNs, journal.now() + assignment.plan.visibilityMs * 1e6);
@@ -115,8 +115,8 @@ async function acquire(
   record: RecordStep,
 ): Promise<HeldLock | undefined> {
   const { assignment, lock, journal, clock, triggers, ending: signal } = tools;
-  // Journal the call before sending the command, so that a kill cannot hide it. The await lets concurrent jobs share one journal
-  // write, which completes before the latency measurement starts.
+  // Journal the call before sending the command, so that a kill cannot hide it. The await lets concurrent jobs share
+  // one journal write, which completes before the latency measurement starts.
   record({ op: "acquire", phase: "invoke" });
   await undefined;
   journal.flush();
@@ -157,7 +157,9 @@ async function acquire(
   return undefined;
 }
 
-/** Calls acquire and validates its result. The timestamp is taken first, so that validation does not count as latency. */
+/**
+ * Calls acquire and validates its result. The timestamp is taken first, so that validation does not count as latency.
+ */
 async function answerOf(
   call: () => Promise<AcquireOutcome>,
   { assignment, journal, breach }: JobExecutionContext,
@@ -205,8 +207,8 @@ function describeError({ error, nodeErrors = [] }: Extract<AcquireOutcome, { err
 }
 
 /**
- * Handles a job whose lock was refused: `--on-skip` either leaves it for redelivery or acknowledges it unexecuted. A job that the
- * lock reports as already done is always acknowledged, because it would be refused forever.
+ * Handles a job whose lock was refused: `--on-skip` either leaves it for redelivery or acknowledges it unexecuted. A
+ * job that the lock reports as already done is always acknowledged, because it would be refused forever.
  */
 async function skip(
   why: "refused" | "done",
@@ -302,8 +304,8 @@ async function perform(
 }
 
 /**
- * Wraps a job's side effects so that each is recorded in the worker's event journal twice: before the call, so that a kill cannot
- * hide it, and after it.
+ * Wraps a job's side effects so that each is recorded in the worker's event journal twice: before the call, so that a
+ * kill cannot hide it, and after it.
  */
 function journalled(
   witness: Witness,
@@ -442,7 +444,10 @@ interface RenewalOptions {
   onLost(reason: string): void;
 }
 
-/** Extends a lock every `everyMs`, until stopped or until the lease ends. A failed renewal is retried at the next interval. */
+/**
+ * Extends a lock every `everyMs`, until stopped or until the lease ends. A failed renewal is retried at the next
+ * interval.
+ */
 export function startManualRenewal(options: RenewalOptions): { stop(): void } {
   const { lock, key, token, ttlMs, everyMs, nowNs, record } = options;
   let leaseEndsNs = options.leasedAtNs + ttlMs * 1e6;

@@ -90,7 +90,9 @@ export class LockWorker {
   private readonly cpuLoad = createCpuLoad();
   private readonly isClean = watchOpenResources();
   private loaded: { assignment: WorkerAssignment; workloads: WorkloadModules | undefined } | undefined;
-  /** True if the lock opened its own Redis client, which would outlive this plan and so prevents reusing the process. */
+  /**
+   * True if the lock opened its own Redis client, which would outlive this plan and so prevents reusing the process.
+   */
   private hasOwnClient = false;
   /** In a long run: the modules of the previous round, whose `createLock` returns the same lock if that is kept. */
   private kept: WorkloadModules | undefined;
@@ -105,7 +107,10 @@ export class LockWorker {
     this.reportBreach = reportBreach;
   }
 
-  /** Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to `connect`. */
+  /**
+   * Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to
+   * `connect`.
+   */
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
     for (const { host, port } of [...assignment.lockNodes, assignment.queueNode, assignment.witnessNode])
@@ -208,8 +213,8 @@ export class LockWorker {
   }
 
   /**
-   * Times the plain Redis PINGs that lock latency is compared with. This process never creates the lock, so the lock cannot slow
-   * them down.
+   * Times the plain Redis PINGs that lock latency is compared with. This process never creates the lock, so the lock
+   * cannot slow them down.
    */
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
@@ -269,8 +274,8 @@ export class LockWorker {
   }
 
   /**
-   * Closes the worker and exits. With `mayStay`, a process that leaked nothing stays alive for reuse, and only then does the call
-   * return. A long run's worker always stays, so that what it leaks adds up.
+   * Closes the worker and exits. With `mayStay`, a process that leaked nothing stays alive for reuse, and only then
+   * does the call return. A long run's worker always stays, so that what it leaks adds up.
    */
   async finish(mayStay: boolean): Promise<void> {
     await this.cpuLoad.set(0);
@@ -307,8 +312,8 @@ function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
 const stopOwnGroup = (): void => void process.kill(-process.pid, "SIGSTOP");
 
 /**
- * True if workers acquire and release free keys as fast as Redis answers, which is the only load that gains from batched socket
- * writes. Processes are not reused after such a run.
+ * True if workers acquire and release free keys as fast as Redis answers, which is the only load that gains from
+ * batched socket writes. Processes are not reused after such a run.
  */
 const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
   load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
@@ -328,7 +333,10 @@ function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker
   }
 }
 
-/** The timeout for the startup test's acquire and release. The servers are up, so a client that gets no reply has the wrong address. */
+/**
+ * The timeout for the startup test's acquire and release. The servers are up, so a client that gets no reply has the
+ * wrong address.
+ */
 const TRY_LIMIT_MS = 12_000;
 
 const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/reference/lock-adapters.md)";
@@ -357,8 +365,8 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 const RETRY_PAUSES_MS = [200, 2_000];
 
 /**
- * Smoke-tests the lock before any fault, by acquiring and releasing an unused key. A wrong result is not an error here, because the
- * correctness checks report it later.
+ * Smoke-tests the lock before any fault, by acquiring and releasing an unused key. A wrong result is not an error here,
+ * because the correctness checks report it later.
  * @throws Error when the lock cannot reach its server or log in, or throws at every attempt
  */
 export async function smokeTestLock(
@@ -427,7 +435,8 @@ async function tryOnce(
       );
     }
     const { outcome: answer, error } = Object(released);
-    // An adapter answers "unknown" to every release if its library reports no result. A wrapped function does so only if it threw.
+    // An adapter answers "unknown" to every release if its library reports no result. A wrapped function does so only
+    // if it threw.
     if (answer === "unknown" && !lock.routine) return undefined;
     // A lock that runs its job twice is reported by the checks, and not as a startup error.
     if (error !== undefined && messageOf(error) !== CALLED_TWICE) return `release threw "${messageOf(error)}"`;
@@ -454,8 +463,8 @@ export function lockFactoryFromModule(
 }
 
 /**
- * Creates the no-op lock for the no-lock throughput baseline. For a lock in another language, the no-op also runs in a subprocess,
- * so that the cost of calling it cancels out.
+ * Creates the no-op lock for the no-lock throughput baseline. For a lock in another language, the no-op also runs in a
+ * subprocess, so that the cost of calling it cancels out.
  */
 async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock> {
   const { plan, arm, lockNodes, keyPrefix } = assignment;
@@ -466,7 +475,10 @@ async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock
   return await createLock({ nodes: lockNodes, options: {}, keyPrefix, clock });
 }
 
-/** Creates a lock whose counters and caches start anew. Undefined for a lock in another language, whose process starts too slowly. */
+/**
+ * Creates a lock whose counters and caches start anew. Undefined for a lock in another language, whose process starts
+ * too slowly.
+ */
 async function createFreshLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock | undefined> {
   const { lock } = assignment.arm;
   if (isBridged(lock)) return undefined;
@@ -488,8 +500,8 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
       ),
     );
   const { createNonJavaScriptLock } = await import("../bridge/bridged-lock.ts");
-  // A lock in another language cannot choose its source address, so give it this worker's dedicated ports, by which the fault proxy
-  // identifies it.
+  // A lock in another language cannot choose its source address, so give it this worker's dedicated ports, by which the
+  // fault proxy identifies it.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
   return (context) => {
     const nodes = context.nodes.map((node) => ({ ...node, port: ownPorts[node.port] ?? node.port }));
@@ -540,8 +552,8 @@ function blockEventLoop(durationMs: number): void {
 }
 
 /**
- * Records a rejection or an exception that nobody handled, just before the process ends by it. The process ends as it would
- * without the harness.
+ * Records a rejection or an exception that nobody handled, just before the process ends by it. The process ends as it
+ * would without the harness.
  */
 function reportUnhandled(journal: Journal): () => void {
   const note = (error: unknown) => {
@@ -565,8 +577,8 @@ function startSampling(journal: Journal): () => void {
   process.on("uncaughtExceptionMonitor", sampleBeforeDeath);
 
   /**
-   * Takes a last sample before a crash. Node's delay histogram covers only completed event loop turns, so the time that it lacks is
-   * counted as the current turn's delay.
+   * Takes a last sample before a crash. Node's delay histogram covers only completed event loop turns, so the time that
+   * it lacks is counted as the current turn's delay.
    */
   function sampleBeforeDeath(): void {
     const endedMs = delay.count === 0 ? 0 : (delay.count * delay.mean) / 1e6;
@@ -613,8 +625,8 @@ function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
 let currentMark: ProxyClientIdentity | undefined;
 
 /**
- * Makes this process's connections identifiable to the fault proxy, replacing any earlier mark. Patches Node's socket `connect`,
- * because few Redis clients have a suitable option. Call this before any library loads.
+ * Makes this process's connections identifiable to the fault proxy, replacing any earlier mark. Patches Node's socket
+ * `connect`, because few Redis clients have a suitable option. Call this before any library loads.
  */
 export function identifyConnectionsToProxy(mark: ProxyClientIdentity): void {
   if (!currentMark)
@@ -623,8 +635,8 @@ export function identifyConnectionsToProxy(mark: ProxyClientIdentity): void {
 }
 
 /**
- * Sets the port or source address by which the fault proxy identifies this worker. Returns undefined for a connection that does not
- * go to the proxy.
+ * Sets the port or source address by which the fault proxy identifies this worker. Returns undefined for a connection
+ * that does not go to the proxy.
  */
 function applyMark(mark: ProxyClientIdentity, { port, localAddress }: ConnectDestination): ConnectOverride {
   if ("ownPorts" in mark) {

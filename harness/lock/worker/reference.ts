@@ -5,11 +5,14 @@ import type { Journal } from "../../history/journal.ts";
 import { REFERENCE_WORD } from "../../redis/commands.ts";
 
 /**
- * Times plain PINGs to the lock's Redis server, so that lock latency can be compared with the speed of the machine and network at
- * that moment.
+ * Times plain PINGs to the lock's Redis server, so that lock latency can be compared with the speed of the machine and
+ * network at that moment.
  */
 export interface PingLatencyProbe {
-  /** Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that call. */
+  /**
+   * Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that
+   * call.
+   */
   sample(beside: ReferenceDetail["beside"]): void;
   /** Times one round trip without recording it, in ns. Undefined: there was no reply. */
   ping(): Promise<number | undefined>;
@@ -17,14 +20,15 @@ export interface PingLatencyProbe {
 }
 
 /**
- * The minimum time between the latency-baseline PINGs that a worker sends after acquires (or after releases), so that their cost
- * does not grow with the load.
+ * The minimum time between the latency-baseline PINGs that a worker sends after acquires (or after releases), so that
+ * their cost does not grow with the load.
  */
 const MIN_GAP_NS = 20e6;
 
 /**
- * Opens a separate connection for reference PINGs. They pass through the proxy and the worker's network faults, as the lock's
- * commands do. They have no key, so they appear in no trace or command count, and faults that select commands skip them.
+ * Opens a separate connection for reference PINGs. They pass through the proxy and the worker's network faults, as the
+ * lock's commands do. They have no key, so they appear in no trace or command count, and faults that select commands
+ * skip them.
  */
 export function connectPingProbe(
   { sentinel: _, ...node }: LockNode,

@@ -33,7 +33,10 @@ export function validateLockInterface(lock: unknown, path: string): Lock {
   return made as Lock;
 }
 
-/** What a lock can do. If it has `extend` and does not renew itself, its renewal is `manual`, even if it does not say so. */
+/**
+ * What a lock can do. If it has `extend` and does not renew itself, its renewal is `manual`, even if it does not say
+ * so.
+ */
 export function capabilitiesOfLock({ capabilities, extend }: Lock): LockCapabilities {
   const isManual = typeof extend === "function" && capabilities.renewal !== "auto";
   return isManual ? { ...capabilities, renewal: "manual" } : capabilities;

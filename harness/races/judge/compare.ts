@@ -14,7 +14,10 @@ export interface MaskedRow {
   cells: Readonly<Record<string, string>>;
 }
 
-/** One line of the diff between the tested run and a sequential run: a table row, external call or response that is extra or missing. */
+/**
+ * One line of the diff between the tested run and a sequential run: a table row, external call or response that is
+ * extra or missing.
+ */
 export interface RowDiff extends MaskedRow {
   table: string;
   source: Table["source"] | "answers";
@@ -25,7 +28,10 @@ export interface RowDiff extends MaskedRow {
   isRepeat?: boolean | undefined;
 }
 
-/** When rows are compared, foreign keys are replaced by the referenced rows up to this depth. The limit also stops cycles. */
+/**
+ * When rows are compared, foreign keys are replaced by the referenced rows up to this depth. The limit also stops
+ * cycles.
+ */
 const MAX_FOREIGN_KEY_DEPTH = 2;
 /** Shorter strings are not treated as references to a primary key, because they could match by chance. */
 const MIN_ID_LENGTH = 12;
@@ -33,7 +39,10 @@ const MIN_ID_LENGTH = 12;
 export const isTableIgnored = (name: string, { host }: Table, { ignored }: FieldMasks): boolean =>
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
 
-/** Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id refers to */
+/**
+ * Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id
+ * refers to
+ */
 export function formatMasked(
   value: unknown,
   field: string,
@@ -57,14 +66,17 @@ export const formatRowCells = (cells: MaskedRow["cells"]): string =>
     .map(([column, text]) => `${column}=${text}`)
     .join(" ");
 
-/** Returns a function that masks ids and timestamps in a run's rows. A foreign key is replaced by the content of the row that it references. */
+/**
+ * Returns a function that masks ids and timestamps in a run's rows. A foreign key is replaced by the content of the row
+ * that it references.
+ */
 function createRowMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxDepth: number) {
   const indexes = new Map<string, Map<unknown, Row>>();
   const findRow = (name: string, column: string, value: unknown) => {
     if (!indexes.has(`${name}.${column}`)) {
       const index = new Map(tables[name]?.rows.map((row) => [row[column], row]));
-      // Compare references to rows that existed before the run by key, not by content. Their keys are stable, and we have their content only if the
-      // run changed them.
+      // Compare references to rows that existed before the run by key, not by content. Their keys are stable, and we
+      // have their content only if the run changed them.
       for (const row of tables[name]?.before ?? []) index.delete(row[column]);
       indexes.set(`${name}.${column}`, index);
     }
@@ -93,7 +105,10 @@ function createRowMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxD
   return mask;
 }
 
-/** Diffs two runs' table rows, external calls and `observe` results. The order of rows is ignored, but a duplicate row is a difference. */
+/**
+ * Diffs two runs' table rows, external calls and `observe` results. The order of rows is ignored, but a duplicate row
+ * is a difference.
+ */
 export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
   { tables: baseline }: Pick<Outcome, "tables">,
@@ -101,7 +116,8 @@ export function findDifferences(
 ): RowDiff[] {
   const schema = { ...seen, ...baseline };
   const compared = Object.entries(schema).filter(([name, table]) => !isTableIgnored(name, table, masks));
-  // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that references it.
+  // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that
+  // references it.
   for (const depth of [0, MAX_FOREIGN_KEY_DEPTH]) {
     const [maskOwn, maskOther] = [
       createRowMasker(seen, schema, masks, depth),

@@ -1,5 +1,5 @@
-// Detects drift: identical runs that leave different results. It reveals state in the service's memory or on disk, which a database reset does not
-// clear.
+// Detects drift: identical runs that leave different results. It reveals state in the service's memory or on disk,
+// which a database reset does not clear.
 import { isLongNumberString } from "../../service/data/exact-json.ts";
 import { formatStatus, type Outcome } from "../../service/data/outcome.ts";
 import { type FieldMasks, findDifferences } from "./compare.ts";
@@ -9,7 +9,10 @@ import { findTimestampFields, findVolatileFields, parseTimestampMs } from "./noi
 
 type IgnoreRules = Pick<ComparisonRules, "ignored" | "noise">;
 
-/** Describes how runs of the same requests differ, ignoring ids, timestamps and tokens. Returns undefined if the runs agree. */
+/**
+ * Describes how runs of the same requests differ, ignoring ids, timestamps and tokens. Returns undefined if the runs
+ * agree.
+ */
 export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules): string | undefined {
   const masks = buildFieldMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
@@ -31,7 +34,8 @@ export function findUnstableTables(runs: readonly Outcome[], rules: IgnoreRules)
 }
 
 function buildFieldMasks(runs: readonly Outcome[], rules: IgnoreRules): FieldMasks {
-  // Detect always-varying fields (ids, timestamps) from new row versions only. Otherwise an update that only some runs make would be ignored as one of them.
+  // Detect always-varying fields (ids, timestamps) from new row versions only. Otherwise an update that only some runs
+  // make would be ignored as one of them.
   const noise = new Set([
     ...findVolatileFields([runs.map(dropPreviousRowVersions)]),
     ...runs.flatMap(findTimestampFields),
@@ -45,7 +49,10 @@ const dropPreviousRowVersions = (outcome: Outcome): Outcome => ({
   tables: Object.fromEntries(Object.entries(outcome.tables).map(([name, table]) => [name, { ...table, before: [] }])),
 });
 
-/** Lists the numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, the service keeps state in memory, such as a cached balance. */
+/**
+ * Lists the numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, the
+ * service keeps state in memory, such as a cached balance.
+ */
 function listUpdatedNumericColumns({ tables }: Outcome): string[] {
   const ids = new Set(
     Object.values(tables).flatMap(({ rows, generated = [] }) =>

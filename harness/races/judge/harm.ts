@@ -43,7 +43,10 @@ interface RowChange {
 }
 
 interface FailureMessageContext {
-  /** For each action, the tables into which it inserts rows when it runs alone. Used to explain a success that stored nothing. */
+  /**
+   * For each action, the tables into which it inserts rows when it runs alone. Used to explain a success that stored
+   * nothing.
+   */
   additions?: InsertedTablesByAction;
   /** How the failure message refers to the background job that the request enqueues. */
   job?: string;
@@ -107,7 +110,9 @@ export function explainViolation(
   ];
 }
 
-/** Describes a request that reported success but inserted none of its rows. Returns undefined for any other difference. */
+/**
+ * Describes a request that reported success but inserted none of its rows. Returns undefined for any other difference.
+ */
 function describeSuccessWithoutRows(
   answers: readonly Answer[],
   changes: readonly RowChange[],
@@ -149,14 +154,20 @@ function describeTestedSituation(
 const formatStatuses = (answers: readonly Answer[], between = " and "): string =>
   answers.map(formatStatus).join(between);
 
-/** Explains a retried request in a failure message: the status of each attempt, and how many times the request may therefore have taken effect. */
+/**
+ * Explains a retried request in a failure message: the status of each attempt, and how many times the request may
+ * therefore have taken effect.
+ */
 function describeRetries(tries: readonly Answer[], { comparisons }: RunVerdict): string {
   const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
   return `It got ${formatStatuses(tries, ", then ")}. The data must therefore be the same as after calling it ${allowed} without a fault.`;
 }
 
-/** Describes what a half-finished request failed to do. This is needed when the diff is against a run with no request, and so shows only what it did do. */
+/**
+ * Describes what a half-finished request failed to do. This is needed when the diff is against a run with no request,
+ * and so shows only what it did do.
+ */
 function describeMissingEffects({ nearest, comparisons }: RunVerdict): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
@@ -167,7 +178,10 @@ export function describeSequentialOrder({ actions }: SequentialRequestOrder): st
   return actions.length === 0 ? "no request at all" : actions.join(", then ") + (actions.length === 1 ? " alone" : "");
 }
 
-/** Pairs each missing row with the most similar extra row of the same table, so that the diff can show them as one changed row. */
+/**
+ * Pairs each missing row with the most similar extra row of the same table, so that the diff can show them as one
+ * changed row.
+ */
 function pairMissingAndExtraRows(differences: readonly RowDiff[]): RowChange[] {
   return [...groupBy(differences, ({ table }) => table).values()].flatMap((rows) => {
     const extras = rows.filter(({ isExtra }) => isExtra);
@@ -201,7 +215,8 @@ function summariseChanges(changes: readonly RowChange[]): string {
   const rank = ({ row, expected }: RowChange) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
   const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
-  // If duplicate rows are the only damage, name every affected table. The usual summary names just two, which might both be audit logs.
+  // If duplicate rows are the only damage, name every affected table. The usual summary names just two, which might
+  // both be audit logs.
   const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
   if (doubled.length > 1 && doubled.length === tables.length)
     return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_DIFF_LINES))}`;
@@ -254,7 +269,10 @@ export function describeDifferences(differences: readonly RowDiff[]): string[] {
     : lines;
 }
 
-/** Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can decide that. */
+/**
+ * Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can
+ * decide that.
+ */
 function suggestNextSteps(
   trial: ScenarioTrial,
   changes: readonly RowChange[],
@@ -264,7 +282,8 @@ function suggestNextSteps(
   if (!first || trial.scenario === JOB_PAIR_SCENARIO) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
-  // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come from a half-finished request instead.
+  // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come
+  // from a half-finished request instead.
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
   if (testsClientRetry(trial) && comparisons.some(({ data }) => data.every(isDuplicateExternalCall)))
     advice.push(

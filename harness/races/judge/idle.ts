@@ -1,9 +1,13 @@
-// Learns what a service does while idle, such as writing heartbeats, so that it is not attributed to the action under test.
+// Learns what a service does while idle, such as writing heartbeats, so that it is not attributed to the action under
+// test.
 import type { Outcome, Row, Tables } from "../../service/data/outcome.ts";
 import { collectValuesByField, isObject } from "./noise.ts";
 
 export interface IdleActivity {
-  /** The external calls that the idle service makes. Each is identified by URL and body field names, because a poll and a real write may share a URL. */
+  /**
+   * The external calls that the idle service makes. Each is identified by URL and body field names, because a poll and
+   * a real write may share a URL.
+   */
   calls: string[];
   /** The tables that gain rows while the service is idle. */
   tables: string[];
@@ -14,7 +18,10 @@ export interface IdleActivity {
 const toCallSignature = (address: string, { body, subject }: Row): string =>
   `${address}${subject ? ` "${subject}"` : ""}${isObject(body) ? ` {${Object.keys(body).sort().join(", ")}}` : ""}`;
 
-/** Learns the service's periodic activity from a run without requests. A change counts as periodic if it occurs in both halves of that run. */
+/**
+ * Learns the service's periodic activity from a run without requests. A change counts as periodic if it occurs in both
+ * halves of that run.
+ */
 export function learnIdleActivity(outcome: Outcome): IdleActivity {
   const { atStart, atHalf } = outcome.idle!;
   const [start, half] = [atStart, atHalf].map((tables) => ({ ...outcome, tables })) as [Outcome, Outcome];

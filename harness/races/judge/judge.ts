@@ -1,4 +1,5 @@
-// Decides whether a run with races or faults left the same result as some sequential run of the same requests. This module does no I/O.
+// Decides whether a run with races or faults left the same result as some sequential run of the same requests. This
+// module does no I/O.
 
 import { type Answer, formatStatus, isAccepted, isServerError, type Outcome } from "../../service/data/outcome.ts";
 import { type FieldMasks, findDifferences, formatMasked, type RowDiff, subtractMultiset } from "./compare.ts";
@@ -16,11 +17,17 @@ export interface SequentialRunResults {
 
 export interface ComparisonRules {
   ignored: readonly string[];
-  /** Extra fields whose values are ignored in comparisons, such as heartbeats, even if they happen to be equal in all sequential runs. */
+  /**
+   * Extra fields whose values are ignored in comparisons, such as heartbeats, even if they happen to be equal in all
+   * sequential runs.
+   */
   noise: readonly string[];
   /** True if duplicate calls to an external service are acceptable, as with `--guarantee at-least-once`. */
   allowsRepeats: boolean;
-  /** True if the requests were recorded from the user's tests. Unexpected status codes are then mostly tolerated, as long as the stored data is correct. */
+  /**
+   * True if the requests were recorded from the user's tests. Unexpected status codes are then mostly tolerated, as
+   * long as the stored data is correct.
+   */
   isRecordedRequest: boolean;
   isRace: boolean;
 }
@@ -79,17 +86,26 @@ export function judge(seen: Outcome, baselines: readonly SequentialRunResults[],
   return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
 }
 
-/** Whether a diff entry is an external call that was sent twice with identical content. A second call with a different body does not count. */
+/**
+ * Whether a diff entry is an external call that was sent twice with identical content. A second call with a different
+ * body does not count.
+ */
 export const isDuplicateExternalCall = ({ source, isRepeat }: RowDiff): boolean =>
   source === "calls" && isRepeat === true;
 
-/** Whether a request sent after the fault was rejected, although it succeeds after the equivalent fault-free runs. A leaked lock causes this. */
+/**
+ * Whether a request sent after the fault was rejected, although it succeeds after the equivalent fault-free runs. A
+ * leaked lock causes this.
+ */
 const isFollowUpRequestRejected = ({ probe }: Outcome, right: readonly BaselineComparison[]): boolean =>
   probe !== undefined &&
   !isAccepted(probe.answer) &&
   right.every(({ baseline }) => baseline.probe !== undefined && isAccepted(baseline.probe.answer));
 
-/** Checks the responses of a race that left correct data. Two successes are wrong if a sequential run rejects one (a token used twice), unless repeating is harmless. */
+/**
+ * Checks the responses of a race that left correct data. Two successes are wrong if a sequential run rejects one (a
+ * token used twice), unless repeating is harmless.
+ */
 function checkResponses(answers: readonly Answer[], right: readonly BaselineComparison[]): VerdictKind {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
@@ -101,7 +117,10 @@ function checkResponses(answers: readonly Answer[], right: readonly BaselineComp
 
 export const describeStatus = (answer: Answer): string => `${answer.action} → ${formatStatus(answer)}`;
 
-/** Diffs the response bodies against the sequential runs that have the same data and statuses. Returns an empty list if any of those runs matches. */
+/**
+ * Diffs the response bodies against the sequential runs that have the same data and statuses. Returns an empty list if
+ * any of those runs matches.
+ */
 export function diffResponseBodies({ comparisons, masks }: RunVerdict): RowDiff[] {
   const describe = ({ action, body }: Answer) =>
     `${action} → ${formatMasked(body, `${toResponseFieldName(action)}.body`, masks)}`;

@@ -1,7 +1,10 @@
 // Detects the fields that hold generated ids, timestamps and tokens, by comparing repeated runs of the same requests.
 import type { Outcome, Row, Tables } from "../../service/data/outcome.ts";
 
-/** The fields that differ in every run, as `table.column` or `table.column.field`. Only whether they are null is compared. */
+/**
+ * The fields that differ in every run, as `table.column` or `table.column.field`. Only whether they are null is
+ * compared.
+ */
 export type VolatileFields = ReadonlySet<string>;
 
 /** Tolerance for timestamps that were rounded to whole seconds, and may thus fall just outside the run. */
@@ -10,7 +13,10 @@ export const TIMESTAMP_SLACK_MS = 2_000;
 export const toResponseFieldName = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
-/** Finds the fields that differ in every run, such as ids and timestamps. Each group holds repeated runs of the same requests. */
+/**
+ * Finds the fields that differ in every run, such as ids and timestamps. Each group holds repeated runs of the same
+ * requests.
+ */
 export function findVolatileFields(groups: readonly (readonly Outcome[])[]): VolatileFields {
   const noise = new Set<string>();
   for (const [first, ...others] of groups) {
@@ -28,13 +34,17 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
   const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
   return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
     if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
-    // If a JSON key exists in only one of two identical runs, the object is probably keyed by generated ids, so ignore the whole object.
+    // If a JSON key exists in only one of two identical runs, the object is probably keyed by generated ids, so ignore
+    // the whole object.
     const parent = field.slice(0, field.lastIndexOf("."));
     return parent in first.tables || parent in second.tables ? [] : [parent];
   });
 }
 
-/** Finds the fields that hold a timestamp from during the run. Diffing two runs would miss these if both ran within the same second. */
+/**
+ * Finds the fields that hold a timestamp from during the run. Diffing two runs would miss these if both ran within the
+ * same second.
+ */
 export function findTimestampFields(outcome: Outcome): string[] {
   const isReading = (value: unknown) => isTimestampWithin(value, outcome.clock);
   return [...collectValuesByField(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
@@ -45,13 +55,18 @@ export function isTimestampWithin(value: unknown, { fromMs, untilMs }: Outcome["
   return ms !== undefined && ms >= fromMs - TIMESTAMP_SLACK_MS && ms <= untilMs + TIMESTAMP_SLACK_MS;
 }
 
-/** Lists one run's rows of a table, to diff against another run. Runs store only changed rows, so the originals of the rows that `other` changed are added. */
+/**
+ * Lists one run's rows of a table, to diff against another run. Runs store only changed rows, so the originals of the
+ * rows that `other` changed are added.
+ */
 export const listComparedRows = (name: string, own: Tables, other: Tables): Row[] => [
   ...(own[name]?.rows ?? []),
   ...(other[name]?.before ?? []),
 ];
 
-/** Collects all values of each field in a run's rows and responses. The items of an array count as values of one field. */
+/**
+ * Collects all values of each field in a run's rows and responses. The items of an array count as values of one field.
+ */
 export function collectValuesByField(
   { tables, answers }: Pick<Outcome, "tables" | "answers">,
   other?: Outcome,
@@ -83,10 +98,16 @@ export function parseTimestampMs(value: unknown): number | undefined {
   return parts && (Date.parse(parts.time && !parts.zone ? `${value}Z` : String(value)) || undefined);
 }
 
-/** Only generated strings of at least this length are expected to be unique, because shorter ones could repeat by chance. */
+/**
+ * Only generated strings of at least this length are expected to be unique, because shorter ones could repeat by
+ * chance.
+ */
 const MIN_TOKEN_LENGTH = 8;
 
-/** Finds the fields in which a generated string, such as a token, occurs twice in the tested run but never does in sequential runs. */
+/**
+ * Finds the fields in which a generated string, such as a token, occurs twice in the tested run but never does in
+ * sequential runs.
+ */
 export function findDuplicateTokens(seen: Outcome, baselines: readonly Outcome[], noise: VolatileFields): string[] {
   const listRepeated = (outcome: Outcome) =>
     [...collectValuesByField({ ...outcome, answers: [] })].flatMap(([field, values]) => {

@@ -1,11 +1,16 @@
-// Finds duplicates among generated values such as invoice numbers. Their values vary between runs, but their uniqueness can still be checked.
+// Finds duplicates among generated values such as invoice numbers. Their values vary between runs, but their uniqueness
+// can still be checked.
 import type { Outcome } from "../../service/data/outcome.ts";
 import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff } from "./compare.ts";
 import { collectValuesByField, findDuplicateTokens, parseTimestampMs } from "./noise.ts";
 
-/** Finds fields in which two concurrent requests stored the same value, although the sequential runs (`peers`, oldest first) always store different ones. */
+/**
+ * Finds fields in which two concurrent requests stored the same value, although the sequential runs (`peers`, oldest
+ * first) always store different ones.
+ */
 export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: FieldMasks): RowDiff[] {
-  // A token derived from the current second, such as a JWT, may repeat without a race. So check tokens only if a sequential run also fitted within one second.
+  // A token derived from the current second, such as a JWT, may repeat without a race. So check tokens only if a
+  // sequential run also fitted within one second.
   const texts = peers.some(ranWithinOneClockSecond) ? findDuplicateTokens(seen, peers, masks.noise) : [];
   return [...texts, ...findDuplicateCounterValues(seen, peers, masks)].flatMap((field) => {
     const [table, rows] = Object.entries(seen.tables).find(([name]) => field.startsWith(`${name}.`)) ?? [];
@@ -20,7 +25,10 @@ export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcom
 
 const ranWithinOneClockSecond = ({ clock, tookMs }: Outcome): boolean => tookMs <= clock.untilMs % 1_000;
 
-/** Finds counters, such as invoice numbers, that issued a value twice. Only fields that strictly increase in sequential runs qualify, as random numbers may collide. */
+/**
+ * Finds counters, such as invoice numbers, that issued a value twice. Only fields that strictly increase in sequential
+ * runs qualify, as random numbers may collide.
+ */
 function findDuplicateCounterValues(seen: Outcome, peers: readonly Outcome[], { noise }: FieldMasks): string[] {
   const repeated = [...collectValuesByField(seen)].filter(
     ([field, values]) => noise.has(field) && hasDuplicate(listSortedIntegers(values)),

@@ -1,11 +1,18 @@
-// Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide an expiry that was extended twice.
+// Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide
+// an expiry that was extended twice.
 import type { Outcome } from "../../service/data/outcome.ts";
 import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff, subtractMultiset } from "./compare.ts";
 import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
 
-/** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
+/**
+ * If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may
+ * deviate by this multiple of that spread.
+ */
 export const JITTER_TOLERANCE_FACTOR = 4;
-/** A jittered future timestamp may also be off by this fraction of its distance from now, because a few sample runs can underestimate the jitter. */
+/**
+ * A jittered future timestamp may also be off by this fraction of its distance from now, because a few sample runs can
+ * underestimate the jitter.
+ */
 const JITTER_TOLERANCE_FRACTION = 0.25;
 
 interface TimeOffsetPair {
@@ -13,7 +20,10 @@ interface TimeOffsetPair {
   otherMs: number;
 }
 
-/** Finds future timestamps, such as expiry dates, that differ from the sequential run `baseline` by more than its reruns (`peers`) do. */
+/**
+ * Finds future timestamps, such as expiry dates, that differ from the sequential run `baseline` by more than its reruns
+ * (`peers`) do.
+ */
 export function findTimeDifferences(
   seen: Outcome,
   baseline: Outcome,
@@ -70,7 +80,10 @@ function parseTimestamps(values: readonly unknown[] = []): { text: string; ms: n
   return times.some(({ ms }) => Number.isNaN(ms)) ? [] : times;
 }
 
-/** Converts timestamps to their distance into the future. Past ones all become 0, because a failed attempt may legitimately update a field such as `last_used`. */
+/**
+ * Converts timestamps to their distance into the future. Past ones all become 0, because a failed attempt may
+ * legitimately update a field such as `last_used`.
+ */
 const listFutureOffsetsMs = (times: readonly { ms: number }[], { clock }: Outcome): number[] =>
   times.map(({ ms }) => Math.max(0, ms - clock.untilMs)).sort((a, b) => a - b);
 

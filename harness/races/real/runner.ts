@@ -27,7 +27,10 @@ import {
 
 /** Supplies the requests or jobs to test, for example from a scenario file or from a recording of the user's tests. */
 export interface ActionSource {
-  /** The default time to wait after a response for background work, such as a late write. `--background-within` overrides it. */
+  /**
+   * The default time to wait after a response for background work, such as a late write. `--background-within`
+   * overrides it.
+   */
   readonly backgroundWindowMs: number;
   /** The scenarios to search. May be empty until `setUp` has run. */
   readonly outlines: readonly ScenarioOutline[];
@@ -49,7 +52,10 @@ export interface RealProcessRunnerOptions extends Omit<DeploymentOptions, "backg
   tell(sentence: string): void;
 }
 
-/** Process kills are not tested if the service needs more CPU time than this to start, because each kill costs a restart. `--time` overrides this. */
+/**
+ * Process kills are not tested if the service needs more CPU time than this to start, because each kill costs a
+ * restart. `--time` overrides this.
+ */
 const SKIP_KILLS_IF_STARTUP_EXCEEDS_MS = 2_000;
 const JUST_OVER_A_SECOND_MS = 1_050;
 /** After the time limit, a request gets this long to respond, instead of the full response timeout. */
@@ -60,7 +66,10 @@ interface RunningService {
   deployment: Deployment;
   checkpoints: Map<string, Checkpoint>;
   restoreCookies(): void;
-  /** The scenarios that were checked to still work after the service was restarted without rerunning the user's tests. Undefined before such a restart. */
+  /**
+   * The scenarios that were checked to still work after the service was restarted without rerunning the user's tests.
+   * Undefined before such a restart.
+   */
   verified?: Set<string>;
 }
 
@@ -76,9 +85,15 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   private readonly backgroundWindowMs: number;
   private readonly unstubbedHosts = new Set<string>();
   private running: RunningService | undefined;
-  /** Each scenario's response status before any restart. A different status afterwards shows that the request needs in-memory state. */
+  /**
+   * Each scenario's response status before any restart. A different status afterwards shows that the request needs
+   * in-memory state.
+   */
   private readonly usualStatuses = new Map<string, string>();
-  /** Whether the service can be restarted without rerunning the user's tests. False once it has needed in-memory state from them, such as sessions. */
+  /**
+   * Whether the service can be restarted without rerunning the user's tests. False once it has needed in-memory state
+   * from them, such as sessions.
+   */
   private canSkipSetup = true;
   /** The hard-coded HTTP port of a service that ignores the PORT environment variable. */
   private fixedPort: number | undefined;
@@ -168,7 +183,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       running.verified = new Set();
       this.generation += 1;
     } catch (error) {
-      // The service did not restart, perhaps because its start command fails on the data that the tests left. Start over with empty databases.
+      // The service did not restart, perhaps because its start command fails on the data that the tests left. Start
+      // over with empty databases.
       if (!(error instanceof UsageError) || error.code === "OWN_SERVER") throw error;
       this.canSkipSetup = false;
       await this.stop();
@@ -176,7 +192,10 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     this.spentMs += performance.now() - startMs;
   }
 
-  /** Checks that a recorded request gets the same status after a restart. If not, stops the service, so that the user's tests run again and rebuild its state. */
+  /**
+   * Checks that a recorded request gets the same status after a restart. If not, stops the service, so that the user's
+   * tests run again and rebuild its state.
+   */
   private async verifyAfterRestart(scenario: string): Promise<void> {
     const { verified, checkpoints } = this.running ?? {};
     const outline = this.source.outlines.find(({ name }) => name === scenario);
@@ -271,7 +290,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
-    // Skip comparing Redis keys in fault tests, which are those with `hints.probe` set, because a Redis counter may legitimately count each retry.
+    // Skip comparing Redis keys in fault tests, which are those with `hints.probe` set, because a Redis counter may
+    // legitimately count each retry.
     testbed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
     if (isForReport) await places.begin();
     processes.beginSchedule(variant);
@@ -283,7 +303,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     traffic.isRecording = isForReport === true || trial.mode === "serial" || trial.mode === "consecutive-jobs";
     traffic.describesStatements = isForReport === true;
     const outcome = await playTrial(player, trial, hints);
-    // Holdfast's own verification requests may have started background work. Wait for it, so that it cannot affect the next test run.
+    // Holdfast's own verification requests may have started background work. Wait for it, so that it cannot affect the
+    // next test run.
     if (hints.probe !== undefined || outcome.tables.observe)
       await testbed.waitForBackgroundWork(hints.timings[hints.probe ?? ""]?.backgroundMs ?? 0);
     await processes.awaitAllUp();
@@ -304,7 +325,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const { struck, commands, entries, requests } = traffic.log;
     const endMs = traffic.nowMs();
     const crashes = [...processes.crashes];
-    // Report a crash as a bug if Holdfast only delayed commands, because the same interleaving can happen in production without any fault.
+    // Report a crash as a bug if Holdfast only delayed commands, because the same interleaving can happen in production
+    // without any fault.
     const hasCrashed =
       crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStubFault && !outcome.redelivery;
     const gap = processes.pauseTimeout;

@@ -5,10 +5,16 @@ import { ScenarioExecutor } from "../../service/scenario/player.ts";
 import type { ActionSource } from "./runner.ts";
 
 const BACKGROUND_WORK_WAIT_MS = 2_000;
-/** The wait for the setup's background work. It exceeds a second, so that the setup's timestamps differ from those of the actions. */
+/**
+ * The wait for the setup's background work. It exceeds a second, so that the setup's timestamps differ from those of
+ * the actions.
+ */
 const WAIT_AFTER_SETUP_MS = 1_100;
 
-/** Loads a scenario file for a run on real processes. A scenario whose setup sends requests gets its own instance of the service. @throws UsageError */
+/**
+ * Loads a scenario file for a run on real processes. A scenario whose setup sends requests gets its own instance of the
+ * service. @throws UsageError
+ */
 export async function openScenarioFile(written: string, cwd: string): Promise<ActionSource> {
   const scenarios = await loadScenarios(written, cwd, importTypeScript);
   const outlines = summarizeScenarios(scenarios);

@@ -3,7 +3,10 @@ import type { Row, Tables } from "../../service/data/outcome.ts";
 import { parseTimestampMs } from "../judge/noise.ts";
 
 export interface RequestChanges {
-  /** The changed data: a table name if rows were added or removed, otherwise `table.column`. A change between two past timestamps is ignored. */
+  /**
+   * The changed data: a table name if rows were added or removed, otherwise `table.column`. A change between two past
+   * timestamps is ignored.
+   */
   fields: string[];
   /** The updated and deleted rows, as table name and primary key. */
   rows: string[];
@@ -25,7 +28,10 @@ export function summariseChanges(changes: Tables, nowMs: number): RequestChanges
   return footprint;
 }
 
-/** Finds the fields that most GET routes change, such as a request log, so that they can be ignored. `reads` has each GET route's changed fields. */
+/**
+ * Finds the fields that most GET routes change, such as a request log, so that they can be ignored. `reads` has each
+ * GET route's changed fields.
+ */
 export function findFieldsWrittenByGets(reads: readonly (readonly string[])[]): string[] {
   return [...Map.groupBy(reads.flat(), String)]
     .filter(([, same]) => same.length >= Math.max(2, reads.length / 2))

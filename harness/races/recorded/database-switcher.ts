@@ -1,4 +1,5 @@
-// Handles tests that create or drop databases: switches the service to the database that they use, and preserves it from their teardown.
+// Handles tests that create or drop databases: switches the service to the database that they use, and preserves it
+// from their teardown.
 
 import type { ByteConnection } from "../../core/wire.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
@@ -8,7 +9,10 @@ import { changeSql, Framer } from "../../postgres/protocol.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
 import type { Deployment, TestConnectionHandler } from "../../service/host/deployment.ts";
 
-/** Databases that the user's tests drop are kept for replaying requests, up to this many (about 8 MB each). Requests that used later ones are not tested. */
+/**
+ * Databases that the user's tests drop are kept for replaying requests, up to this many (about 8 MB each). Requests
+ * that used later ones are not tested.
+ */
 const MAX_PRESERVED_DATABASES = 100;
 
 /** If the service waits this long for a lock of a test's idle transaction, the two are assumed to be deadlocked. */
@@ -22,7 +26,10 @@ const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMP
 const DROP_STATEMENT = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
 const CREATE_TABLE = /\bCREATE\s+TABLE\b/i;
 
-/** SQL that runs in place of the tests' DROP DATABASE on the main database. A real drop would fail, because their admin connection is routed to that database. */
+/**
+ * SQL that runs in place of the tests' DROP DATABASE on the main database. A real drop would fail, because their admin
+ * connection is routed to that database.
+ */
 const DROP_ALL_SCHEMAS_SQL = `do $$ declare name text; begin
   for name in select nspname from pg_namespace where ${IN_USER_SCHEMA} loop execute format('drop schema %I cascade', name); end loop;
   create schema public;
@@ -42,7 +49,10 @@ function rewriteMainDatabaseDdl(sql: string): string {
 export interface TestDatabaseHooks {
   /** Returns a listener for the SQL statements of a new connection from the tests. */
   followConnection(): (sql: string) => void;
-  /** Queues `step` until the database changes of all earlier requests have been read, so that its own changes are not attributed to them. */
+  /**
+   * Queues `step` until the database changes of all earlier requests have been read, so that its own changes are not
+   * attributed to them.
+   */
   inTurn(step: () => Promise<void>): Promise<void>;
   /** Called before the tests send a DROP statement. If it returns false, the statement is not sent. */
   mayDrop(): boolean;
@@ -61,11 +71,17 @@ export class TestDatabaseSwitcher {
   deadlocks = 0;
   private readonly deployment: Deployment;
   private readonly hooks: TestDatabaseHooks;
-  /** Maps the tests' PostgreSQL logins to databases. The service has a separate mapping, because the two may use different names for the main database. */
+  /**
+   * Maps the tests' PostgreSQL logins to databases. The service has a separate mapping, because the two may use
+   * different names for the main database.
+   */
   private readonly logins = new Logins();
   /** The database in which the tests have last changed anything. */
   private lastUsed = MAIN_DATABASE;
-  /** True if the user's tests have written to a database since Holdfast last checked which database the service should be connected to. */
+  /**
+   * True if the user's tests have written to a database since Holdfast last checked which database the service should
+   * be connected to.
+   */
   private isDue = false;
 
   constructor(deployment: Deployment, hooks: TestDatabaseHooks) {
@@ -104,14 +120,18 @@ export class TestDatabaseSwitcher {
     };
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
     const changesData = isSqlWrite(text) || CREATE_TABLE.test(text);
-    // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed to that request.
+    // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed
+    // to that request.
     if (changesData || [DROP_STATEMENT, COPIES_DATABASE].some((pattern) => pattern.test(text)))
       await this.hooks.inTurn(() => this.prepareForDropOrCopy(text));
     if (changesData) [this.lastUsed, this.isDue] = [database, true];
     if (bytes.length > 0) server.receive(bytes);
   }
 
-  /** Moves the service off a database that the tests are about to drop or copy, because PostgreSQL does neither while a client is connected. */
+  /**
+   * Moves the service off a database that the tests are about to drop or copy, because PostgreSQL does neither while a
+   * client is connected.
+   */
   private async prepareForDropOrCopy(sql: string): Promise<void> {
     const { data, testbed } = this.deployment;
     if (DROP_STATEMENT.test(sql) && !this.hooks.mayDrop()) throw new Error("The tests have been ended.");
@@ -124,7 +144,10 @@ export class TestDatabaseSwitcher {
       await data.preserveBeforeDrop(oid, dropped);
   }
 
-  /** Cancels the service's statements that are blocked by a test's open transaction. The test may be waiting for the response, a deadlock that PostgreSQL cannot see. */
+  /**
+   * Cancels the service's statements that are blocked by a test's open transaction. The test may be waiting for the
+   * response, a deadlock that PostgreSQL cannot see.
+   */
   async breakDeadlocksDuring<Result>(work: Promise<Result>): Promise<Result> {
     const timer = setInterval(() => {
       const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_TIMEOUT_MS);
@@ -134,7 +157,10 @@ export class TestDatabaseSwitcher {
     return await work.finally(() => clearInterval(timer));
   }
 
-  /** Connects the service to the database that the user's tests last wrote to, so that it sees their fixtures. Call this before each request. */
+  /**
+   * Connects the service to the database that the user's tests last wrote to, so that it sees their fixtures. Call this
+   * before each request.
+   */
   async follow(): Promise<void> {
     if (!this.isDue) return;
     this.isDue = false;
@@ -149,8 +175,8 @@ export class TestDatabaseSwitcher {
   }
 
   /**
-   * Heuristic: a database replaces the main one if it has at least half of its tables. Any other is a second database of the service. A wrong
-   * guess leaves the service without the tests' rows, and its requests fail.
+   * Heuristic: a database replaces the main one if it has at least half of its tables. Any other is a second database
+   * of the service. A wrong guess leaves the service without the tests' rows, and its requests fail.
    */
   private async replacesMain(database: string): Promise<boolean> {
     const { data } = this.deployment;

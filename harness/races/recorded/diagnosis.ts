@@ -29,7 +29,9 @@ export class TestSqlTracker {
 export interface TestRunSummary {
   notes: ForwardingLog;
   statements: TestSqlTracker;
-  /** The names of the databases that the user's tests created, and to which Holdfast therefore connected the service. */
+  /**
+   * The names of the databases that the user's tests created, and to which Holdfast therefore connected the service.
+   */
   followed: readonly string[];
   /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
   deadlocks: number;
@@ -100,7 +102,10 @@ export const guessWhyTestsFail = ({ statements }: TestRunSummary): string =>
     ? "One cause may be that the tests roll their data back, because the service cannot see rows that are not committed."
     : "Mocks in the test process may be one cause, because they do not affect the started service.";
 
-/** Describes what Holdfast assumed while it recorded the user's tests, such as which servers are mocks. A wrong assumption can change the verdict. */
+/**
+ * Describes what Holdfast assumed while it recorded the user's tests, such as which servers are mocks. A wrong
+ * assumption can change the verdict.
+ */
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestRunSummary): string[] => [
   ...(deadlocks > 0
     ? [
@@ -116,7 +121,10 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
     : []),
 ];
 
-/** Matches the failure count in the summary of Jest, Vitest, pytest, Mocha and `node --test`. Use the last match, because an earlier one may count files. */
+/**
+ * Matches the failure count in the summary of Jest, Vitest, pytest, Mocha and `node --test`. Use the last match,
+ * because an earlier one may count files.
+ */
 const FAILED_COUNT_PATTERN = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 
 /** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */

@@ -1,4 +1,5 @@
-// Deduplicates the requests recorded from the user's tests: one is kept for each combination of route, result and SQL statements.
+// Deduplicates the requests recorded from the user's tests: one is kept for each combination of route, result and SQL
+// statements.
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Checkpoint } from "../../service/data/data.ts";
@@ -6,7 +7,10 @@ import { parseBody } from "../../service/data/outcome.ts";
 import type { RequestChanges } from "./changes.ts";
 import { LOOKS_LIKE_ID } from "./route-names.ts";
 
-/** A request recorded from the user's tests, with its response status and a database checkpoint from which it can be replayed. */
+/**
+ * A request recorded from the user's tests, with its response status and a database checkpoint from which it can be
+ * replayed.
+ */
 export interface HttpExchange {
   route: string;
   method: string;
@@ -19,15 +23,24 @@ export interface HttpExchange {
   checkpoint: Checkpoint;
   /** The SQL writes and external calls that the service sent during the request, with their values stripped. */
   writes: string[];
-  /** All database commands and external calls that the request caused, with their values stripped. Redis commands are reduced to their name. */
+  /**
+   * All database commands and external calls that the request caused, with their values stripped. Redis commands are
+   * reduced to their name.
+   */
   statements: string[];
-  /** The request's 1-based position among the requests to the same route, and among all requests that the user's tests sent. */
+  /**
+   * The request's 1-based position among the requests to the same route, and among all requests that the user's tests
+   * sent.
+   */
   place: { inRoute: number; inTests: number };
   /** True if the request used an SQL function or view, which may write without a visible write statement. */
   mayHideWrites: boolean;
   /** True if the request wrote to Redis, or called an external service. */
   wroteElsewhere: boolean;
-  /** The Redis keys that the request first read and then wrote, which makes them candidates for a race. Each has the form `key:NAME`. */
+  /**
+   * The Redis keys that the request first read and then wrote, which makes them candidates for a race. Each has the
+   * form `key:NAME`.
+   */
   rewrittenKeys: string[];
   /** Whether the request read a table or key without a lock, and then wrote it. */
   hasUnguardedWrite: boolean;
@@ -36,12 +49,18 @@ export interface HttpExchange {
 export interface RecordedRequest extends HttpExchange, RequestChanges {
   /** The request's route, plus a number if it is not the first request of that route. */
   name: string;
-  /** True if an earlier request to the same route changed the same columns, so that this one differs only in the SQL that it used. */
+  /**
+   * True if an earlier request to the same route changed the same columns, so that this one differs only in the SQL
+   * that it used.
+   */
   isVariant?: boolean;
 }
 
 export const SIZE_LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
-/** Requests that the tests sent concurrently must be replayed alone to see what each changes. This caps them per route and status, unless one has a new statement. */
+/**
+ * Requests that the tests sent concurrently must be replayed alone to see what each changes. This caps them per route
+ * and status, unless one has a new statement.
+ */
 const MAX_CONCURRENT_SAMPLES_PER_ROUTE = 3;
 
 export const isReadMethod = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
@@ -49,18 +68,30 @@ export const isFailed = ({ status }: HttpExchange): boolean => status === 0 || s
 
 export class DistinctRequests {
   readonly kept: RecordedRequest[] = [];
-  /** The requests that the user's tests sent concurrently with others. They are replayed alone later, to find out which data each one changes. */
+  /**
+   * The requests that the user's tests sent concurrently with others. They are replayed alone later, to find out which
+   * data each one changes.
+   */
   readonly overlapped: HttpExchange[] = [];
   readonly leftOut = new Map<string, HttpRouteOutcome>();
   /** For each GET route that queried Redis or PostgreSQL, the fields that it changed. */
   readonly reads = new Map<string, string[]>();
-  /** Database commands seen while no request was in flight, such as polls. They are ignored when two requests are checked for being duplicates. */
+  /**
+   * Database commands seen while no request was in flight, such as polls. They are ignored when two requests are
+   * checked for being duplicates.
+   */
   readonly background = new Set<string>();
-  /** The names of requests that must survive deduplication, because an earlier recording or a stored failure refers to them. */
+  /**
+   * The names of requests that must survive deduplication, because an earlier recording or a stored failure refers to
+   * them.
+   */
   private readonly wanted: readonly string[];
   private readonly refused = new Set<string>();
   private readonly writeSignatures = new Set<string>();
-  /** For deduplication: the lists of statements that requests have sent so far, keyed by route and by whether the request failed. */
+  /**
+   * For deduplication: the lists of statements that requests have sent so far, keyed by route and by whether the
+   * request failed.
+   */
   private readonly shapes = new Map<string, string[][]>();
 
   private readonly bodies = new Set<Buffer>();
@@ -86,20 +117,25 @@ export class DistinctRequests {
     return describe(statements) === describe(others);
   }
 
-  /** Adds a request that ran with no other in flight, unless it duplicates an earlier one. `footprint` is the data that it changed. */
+  /**
+   * Adds a request that ran with no other in flight, unless it duplicates an earlier one. `footprint` is the data that
+   * it changed.
+   */
   add(exchange: HttpExchange, footprint: RequestChanges): void {
     const { route, method, status, writes, statements } = exchange;
     const hasChanged = footprint.fields.length > 0;
     const hasNewWrites = !this.writeSignatures.has(toWriteSignature(exchange));
     if (isReadMethod(method)) this.reads.set(route, footprint.fields);
     else if (isFailed(exchange)) this.refused.add(route);
-    // Mark these write statements as seen only if they changed data. Otherwise a later request in which they do would be dropped as a duplicate.
+    // Mark these write statements as seen only if they changed data. Otherwise a later request in which they do would
+    // be dropped as a duplicate.
     if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
       this.shapes.getOrInsertComputed(toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
     if (status === 0 || (!hasChanged && (isFailed(exchange) || isReadMethod(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
-    // Names such as "POST /orders (2)" are stored in users' files. To keep them stable, do not count requests that differ from another only in their SQL.
+    // Names such as "POST /orders (2)" are stored in users' files. To keep them stable, do not count requests that
+    // differ from another only in their SQL.
     const numbered = ofRoute.filter(({ isVariant }) => !isVariant);
     const isLike = (twin: RecordedRequest) =>
       !hasChanged || (twin.status === status && String(twin.fields) === String(footprint.fields));
@@ -123,7 +159,10 @@ export class DistinctRequests {
     if (this.reserveCapacity(request, this.kept.length, SIZE_LIMITS.requests)) this.kept.push(request);
   }
 
-  /** Lists the deduplicated requests. This also drops those that only seemed distinct because a background query ran during them. */
+  /**
+   * Lists the deduplicated requests. This also drops those that only seemed distinct because a background query ran
+   * during them.
+   */
   listDistinct(): RecordedRequest[] {
     const repeats = (request: RecordedRequest, earlier: RecordedRequest) =>
       toRouteOutcomeKey(earlier) === toRouteOutcomeKey(request) &&
@@ -159,7 +198,10 @@ export class DistinctRequests {
     this.leftOut.set(route, { route: redactSecrets(route), grade: "left out", detail });
   }
 
-  /** Reserves memory for a recorded request. If a size or count limit is exceeded, marks the route as not tested and returns false. */
+  /**
+   * Reserves memory for a recorded request. If a size or count limit is exceeded, marks the route as not tested and
+   * returns false.
+   */
   private reserveCapacity({ route, body }: HttpExchange, used: number, most: number): boolean {
     if (!body) {
       this.leaveOut(route, `The request body was incomplete or larger than ${SIZE_LIMITS.bodyBytes / 1e6} MB.`);
@@ -183,7 +225,10 @@ const toWriteSignature = (exchange: HttpExchange): string =>
 export const formatNumberedRequestName = ({ route, place }: HttpExchange): string =>
   `${route} (request ${place.inRoute})`;
 
-/** Describes which test request is behind a numbered name such as `POST /orders (2)`. Returns undefined for unnumbered names. */
+/**
+ * Describes which test request is behind a numbered name such as `POST /orders (2)`. Returns undefined for unnumbered
+ * names.
+ */
 export function describeOriginalTestRequest({
   name,
   route,

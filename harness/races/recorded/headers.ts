@@ -12,7 +12,10 @@ export const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
     .filter(([name]) => !CONNECTION_HEADERS.test(name))
     .map(([name, value]) => [name === "host" ? RECORDED_HOST : name, String(value)]);
 
-/** Gives a replayed request its recorded Host header. A service may use the host to select a tenant or to verify a signed URL. */
+/**
+ * Gives a replayed request its recorded Host header. A service may use the host to select a tenant or to verify a
+ * signed URL.
+ */
 export function restoreRecordedHost({ headers }: IncomingMessage): undefined {
   const host = headers[RECORDED_HOST];
   if (typeof host === "string") headers.host = host;

@@ -1,4 +1,5 @@
-// Most tests call their application within their own process. This module preloads hooks that forward those requests to the started service.
+// Most tests call their application within their own process. This module preloads hooks that forward those requests to
+// the started service.
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { z } from "zod";
@@ -13,7 +14,10 @@ const logEntrySchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"])
 export type ForwardingLog = Record<ForwardingLogEntry["kind"], string[]>;
 
 export interface Forwarding {
-  /** The environment variables for the user's test command, including those that preload Holdfast's request-forwarding hooks. */
+  /**
+   * The environment variables for the user's test command, including those that preload Holdfast's request-forwarding
+   * hooks.
+   */
   env: Environment;
   /** Reads the log in which the hooks inside the test processes record which requests they forwarded. */
   readNotes(): ForwardingLog;

@@ -1,4 +1,5 @@
-// Tests often build the application without the path prefix that its entry point adds. This finds that prefix by experiment.
+// Tests often build the application without the path prefix that its entry point adds. This finds that prefix by
+// experiment.
 import type { HttpExchange } from "./distinct.ts";
 
 const MAX_PREFIX_CANDIDATES = 300;
@@ -15,7 +16,8 @@ export async function findPathPrefix(
 ): Promise<string | undefined> {
   async function isKnown(request: HttpExchange, prefix: string): Promise<boolean> {
     const status = await send({ ...request, url: prefix + request.url });
-    // A route exists under this prefix only if a made-up path gets a different status. A login check or a catch-all route answers every path alike.
+    // A route exists under this prefix only if a made-up path gets a different status. A login check or a catch-all
+    // route answers every path alike.
     return status !== 404 && status !== 0 && status !== (await send({ ...request, url: prefix + FAKE_ROUTE }));
   }
   let best: { prefix: string; known: number } | undefined;

@@ -30,7 +30,10 @@ interface InFlightRequest {
   method: string;
   /** True if another request ran at the same time, so that database changes cannot be attributed to this request. */
   isOverlapped: boolean;
-  /** The database commands sent during this request. There are several lists, because each concurrent request that arrives starts a new log. */
+  /**
+   * The database commands sent during this request. There are several lists, because each concurrent request that
+   * arrives starts a new log.
+   */
   logs: ProxiedCommand[][];
 }
 
@@ -40,24 +43,37 @@ type CommandSummary = Pick<
   "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys" | "hasUnguardedWrite"
 >;
 
-/** An open request counts as a long poll or stream once the service is idle this long. Write requests get longer, since they may wait for a slow external API. */
+/**
+ * An open request counts as a long poll or stream once the service is idle this long. Write requests get longer, since
+ * they may wait for a slow external API.
+ */
 const LONG_POLL_THRESHOLD_MS = { read: 250, write: 3_000 };
-/** After recording a new kind of request, wait up to this long for its background writes before the next test request is let through. */
+/**
+ * After recording a new kind of request, wait up to this long for its background writes before the next test request is
+ * let through.
+ */
 const WAIT_AFTER_RESPONSE_MS = 100;
 const MAX_404_SAMPLES = 8;
 
 export interface RecorderHooks {
   beforeRequest(): Promise<void>;
-  /** Called after a request has been recorded, so that the caller can stop the user's tests once it has the requests it needs. */
+  /**
+   * Called after a request has been recorded, so that the caller can stop the user's tests once it has the requests it
+   * needs.
+   */
   onAdded(): void;
 }
 
 export class Recorder {
   readonly requests: DistinctRequests;
   requestCount = 0;
-  /** The HTTP statuses of all requests other than GET, HEAD and OPTIONS, used to explain why a recording is unusable. */
+  /**
+   * The HTTP statuses of all requests other than GET, HEAD and OPTIONS, used to explain why a recording is unusable.
+   */
   readonly writingStatuses = new Set<number>();
-  /** Sample requests that got 404 and wrote nothing, one per route. They are retried with path prefixes such as `/api`. */
+  /**
+   * Sample requests that got 404 and wrote nothing, one per route. They are retried with path prefixes such as `/api`.
+   */
   readonly notFound: HttpExchange[] = [];
   readonly oppositeOrders = new DeadlockPairs();
   private readonly lastSuccesses = new LastSuccessTracker();
@@ -73,18 +89,30 @@ export class Recorder {
   private readonly countByRoute = new Map<string, number>();
   /** One example of each kind of SQL write and external call that the service sent during the tests. */
   private readonly writes = new Map<string, ProxiedCommand>();
-  /** Each request's write statements, including those sent after its response. The map is keyed by the request's body buffer, which is unique to the request. */
+  /**
+   * Each request's write statements, including those sent after its response. The map is keyed by the request's body
+   * buffer, which is unique to the request.
+   */
   private readonly lateWrites = new WeakMap<Buffer, string[]>();
-  /** The position in the command log at which the last in-flight request ended. Later commands are the service's background traffic. */
+  /**
+   * The position in the command log at which the last in-flight request ended. Later commands are the service's
+   * background traffic.
+   */
   private idleFromIndex: number | undefined;
   private readonly inFlight = new Set<InFlightRequest>();
   private readonly recordings = new Set<Promise<void>>();
-  /** The tail of a promise queue. The queue ensures that one request's database changes are read before the next request's checkpoint clears them. */
+  /**
+   * The tail of a promise queue. The queue ensures that one request's database changes are read before the next
+   * request's checkpoint clears them.
+   */
   private lastStep: Promise<unknown> = Promise.resolve();
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
 
-  /** @param wanted the names of requests that must be kept even if they look like duplicates, because an earlier run refers to them */
+  /**
+   * @param wanted the names of requests that must be kept even if they look like duplicates, because an earlier run
+   * refers to them
+   */
   constructor(deployment: Deployment, wanted: readonly string[], routes: RouteNames, hooks: RecorderHooks) {
     this.routes = routes;
     this.requests = new DistinctRequests(wanted);
@@ -108,7 +136,10 @@ export class Recorder {
     });
   }
 
-  /** Lets a GET for an already recorded route through. A GET may still write, so it first waits until the previous request's database changes have been read. */
+  /**
+   * Lets a GET for an already recorded route through. A GET may still write, so it first waits until the previous
+   * request's database changes have been read.
+   */
   private async passUnrecorded(response: ServerResponse): Promise<void> {
     this.unrecordedInFlight += 1;
     response.once("close", () => this.unrecordedInFlight--);
@@ -121,7 +152,10 @@ export class Recorder {
     return [...distinct, ...this.lastSuccesses.listAdditional(distinct)];
   }
 
-  /** Lists the write statements that ran during the user's tests but belong to none of the `tested` requests, so that the report can name the gap. */
+  /**
+   * Lists the write statements that ran during the user's tests but belong to none of the `tested` requests, so that
+   * the report can name the gap.
+   */
   listUntestedWrites(tested: readonly RecordedRequest[]): ProxiedCommand[] {
     const own = new Set(tested.flatMap(({ writes, body }) => [...writes, ...(this.lateWrites.get(body!) ?? [])]));
     return [...this.writes.values()].filter(({ plainKind }) => !own.has(plainKind));
@@ -133,7 +167,10 @@ export class Recorder {
     if (this.error !== undefined) throw this.error;
   }
 
-  /** Replays one at a time the requests that the tests sent concurrently, to learn what each one changes. This resets the data, so call it after recording. */
+  /**
+   * Replays one at a time the requests that the tests sent concurrently, to learn what each one changes. This resets
+   * the data, so call it after recording.
+   */
   async repeatOverlapped(): Promise<void> {
     const { requests } = this;
     const failures = new Map<string, number>();
@@ -204,14 +241,20 @@ export class Recorder {
     else await this.enqueue(() => this.add(exchange));
   }
 
-  /** Queues a recording step, so that it runs after the previous request's changes have been read and before the next checkpoint. */
+  /**
+   * Queues a recording step, so that it runs after the previous request's changes have been read and before the next
+   * checkpoint.
+   */
   enqueue<Result>(step: () => Promise<Result>): Promise<Result> {
     const result = this.lastStep.then(step);
     this.lastStep = result.catch(() => {});
     return result;
   }
 
-  /** Takes a database checkpoint before a request is forwarded. Requests that arrive meanwhile share the checkpoint, so that they stay concurrent. */
+  /**
+   * Takes a database checkpoint before a request is forwarded. Requests that arrive meanwhile share the checkpoint, so
+   * that they stay concurrent.
+   */
   private makeCheckpoint(): Promise<Checkpoint> {
     this.nextCheckpoint ??= this.enqueue(async () => {
       await this.hooks.beforeRequest();
@@ -329,11 +372,17 @@ export const toRequestInit = ({ method, headers, body }: HttpExchange): RequestI
   body: body?.length && !isReadMethod(method) ? body : null,
 });
 
-/** Normalizes a command for comparing requests. Redis keys are dropped, because they may contain user names that make every request look distinct. */
+/**
+ * Normalizes a command for comparing requests. Redis keys are dropped, because they may contain user names that make
+ * every request look distinct.
+ */
 const normalizeCommand = ({ words, plainKind }: ProxiedCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 
-/** Buffers a body while it is piped elsewhere. The returned function gives the bytes, or undefined if the body is too large or incomplete. */
+/**
+ * Buffers a body while it is piped elsewhere. The returned function gives the bytes, or undefined if the body is too
+ * large or incomplete.
+ */
 function copyBody(message: Readable, maxBytes: number): () => Buffer | undefined {
   const chunks: Buffer[] = [];
   let bytes = 0;

@@ -1,14 +1,23 @@
 // Derives the route of a request from its path and its queries, without knowing the framework.
 
-/** Heuristic for path segments that are ids. A false match merges two routes, whose requests are then distinguished only by their statements. */
+/**
+ * Heuristic for path segments that are ids. A false match merges two routes, whose requests are then distinguished only
+ * by their statements.
+ */
 export const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 
 export class RouteNames {
   private readonly fixedWords: ReadonlySet<string>;
   private readonly storedNames: readonly string[];
-  /** URL paths known to end in a route parameter. Once `/users/ann` is here, `/users/ann/posts` is also recognized as `/users/{}/posts`. */
+  /**
+   * URL paths known to end in a route parameter. Once `/users/ann` is here, `/users/ann/posts` is also recognized as
+   * `/users/{}/posts`.
+   */
   private readonly valuePaths = new Set<string>();
-  /** Computes route names without hints from the source code, because a stored counterexample or known finding may have such a name. */
+  /**
+   * Computes route names without hints from the source code, because a stored counterexample or known finding may have
+   * such a name.
+   */
   private readonly withoutHints: RouteNames | undefined;
 
   /**
@@ -22,7 +31,8 @@ export class RouteNames {
   }
 
   /**
-   * Returns a request's route. `POST /repos/ann/issues/7` becomes `POST /repos/{}/issues/{}` if `ann` appeared in its SQL.
+   * Returns a request's route. `POST /repos/ann/issues/7` becomes `POST /repos/{}/issues/{}` if `ann` appeared in its
+   * SQL.
    * @param isValue whether the service sent a path segment to its database
    */
   name(method: string, url: string, isValue?: (part: string) => boolean): string {

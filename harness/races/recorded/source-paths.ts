@@ -1,11 +1,14 @@
-// Scans the application's source code for URL paths. They help to tell fixed route segments from parameters, and to guess a prefix such as `/api`.
+// Scans the application's source code for URL paths. They help to tell fixed route segments from parameters, and to
+// guess a prefix such as `/api`.
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { listFolder } from "../../core/env-files.ts";
 import { tryOr } from "../../core/try-or.ts";
 
 export interface UrlPathsInSource {
-  /** URL path segments that appear literally in the application's source code, and are therefore not route parameters. */
+  /**
+   * URL path segments that appear literally in the application's source code, and are therefore not route parameters.
+   */
   fixedWords: Set<string>;
   /** Paths under which the application may be mounted, the likeliest first. */
   prefixes: string[];

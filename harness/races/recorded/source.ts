@@ -1,4 +1,5 @@
-// Implements `--tests`: runs the user's tests once through a recording proxy, and turns each distinct write request into a scenario to test for races.
+// Implements `--tests`: runs the user's tests once through a recording proxy, and turns each distinct write request
+// into a scenario to test for races.
 
 import { join } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
@@ -56,7 +57,10 @@ interface RecordingSession {
 }
 
 export class RecordedRequestSource implements ActionSource {
-  /** How long to wait after each response for background writes. The default is short, because this wait is repeated for every recorded route. */
+  /**
+   * How long to wait after each response for background writes. The default is short, because this wait is repeated for
+   * every recorded route.
+   */
   readonly backgroundWindowMs = 300;
   outlines: ScenarioOutline[] = [];
   unrecorded: HttpRouteOutcome[] = [];
@@ -64,11 +68,17 @@ export class RecordedRequestSource implements ActionSource {
   /** Set if the recording is unusable and the user's tests must run again. The text tells the user why. */
   reasonToRunAgain: string | undefined;
   readonly adaptations = new FailingUserTestFixer();
-  /** The request names in the user's known-findings file. Recorded requests keep these names, so that the file's entries still match. */
+  /**
+   * The request names in the user's known-findings file. Recorded requests keep these names, so that the file's entries
+   * still match.
+   */
   knownNames: readonly string[] = [];
   private sourcePaths: UrlPathsInSource | undefined;
   private recorder: Recorder | undefined;
-  /** For tests that drop their tables in teardown: their total request count. A rerun stops them at the first DROP after that many requests. */
+  /**
+   * For tests that drop their tables in teardown: their total request count. A rerun stops them at the first DROP after
+   * that many requests.
+   */
   private teardownAfter: number | undefined;
   private refused: string[] = [];
   private untestedWrites: string[] = [];
@@ -79,13 +89,22 @@ export class RecordedRequestSource implements ActionSource {
   private readonly command: string;
   private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
-  /** One function per recorded request, which replays it. The object is filled in after recording and never replaced, because the scenario already references it. */
+  /**
+   * One function per recorded request, which replays it. The object is filled in after recording and never replaced,
+   * because the scenario already references it.
+   */
   private actions: LoadedScenario["actions"] = {};
-  /** When a stored failure is replayed, the names of its requests. The user's tests are stopped as soon as they have sent these. */
+  /**
+   * When a stored failure is replayed, the names of its requests. The user's tests are stopped as soon as they have
+   * sent these.
+   */
   private lastActions: string[] | undefined;
   private replayed: string[] = [];
 
-  /** Prepares to record the test `command`. `scenario` is an optional file with stubs and fields to ignore. @throws UsageError */
+  /**
+   * Prepares to record the test `command`. `scenario` is an optional file with stubs and fields to ignore. @throws
+   * UsageError
+   */
   static async open(
     command: string,
     scenario: string | undefined,
@@ -106,7 +125,10 @@ export class RecordedRequestSource implements ActionSource {
     this.tell = tell;
   }
 
-  /** Prepares to replay a stored failure, stopping the tests once they have sent its requests. Older files lack the list of ignored fields, and need the full test run. */
+  /**
+   * Prepares to replay a stored failure, stopping the tests once they have sent its requests. Older files lack the list
+   * of ignored fields, and need the full test run.
+   */
   stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
     this.bookkeeping = bookkeeping;
     this.replayed = trial[0]?.split(REQUEST_PAIR_NAME_SEPARATOR) ?? [];
@@ -154,7 +176,10 @@ export class RecordedRequestSource implements ActionSource {
     const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
     const outlines: ScenarioOutline[] = [];
     const checkpoints = new Map<string, Checkpoint>();
-    /** Adds a scenario that races a request against itself, or against `rival`. It starts from the data as it was before the first request. */
+    /**
+     * Adds a scenario that races a request against itself, or against `rival`. It starts from the data as it was before
+     * the first request.
+     */
     const addScenario = (request: RecordedRequest, rival?: RecordedRequest) => {
       const { status, checkpoint, fields, wroteElsewhere } = request;
       const played = rival ? [request, rival] : [request];
@@ -167,7 +192,8 @@ export class RecordedRequestSource implements ActionSource {
         hasWritten: wroteElsewhere || fields.some(counts),
         priority: { isLikelyToRace: request.hasUnguardedWrite, commands: request.statements.length },
       };
-      // Choose the Redis keys to check. If a request also writes rows, check only keys that it reads and then writes, because the others are usually queues or sessions.
+      // Choose the Redis keys to check. If a request also writes rows, check only keys that it reads and then writes,
+      // because the others are usually queues or sessions.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
       outlines.push({ ...common, name, actions, recorded, ...(rival ? { isPairOnly: true } : { comparedKeys }) });
       checkpoints.set(name, checkpoint);
@@ -179,7 +205,8 @@ export class RecordedRequestSource implements ActionSource {
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       const isCounted = (row: string) =>
         request.fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
-      // Also race this request against a following one that changes the same row: the very next request, and the next with a new route or new changes.
+      // Also race this request against a following one that changes the same row: the very next request, and the next
+      // with a new route or new changes.
       for (const next of [later[0], later.find(({ isVariant }) => !isVariant)])
         if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row))) addScenario(request, next);
     }
@@ -202,7 +229,8 @@ export class RecordedRequestSource implements ActionSource {
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
-    // If some of the user's tests failed, continue only if a request succeeded. A rejected request that merely wrote a log row is not worth testing.
+    // If some of the user's tests failed, continue only if a request succeeded. A rejected request that merely wrote a
+    // log row is not worth testing.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
     throw this.refuseRun(
@@ -237,7 +265,8 @@ export class RecordedRequestSource implements ActionSource {
     let isRecording = false;
     const proxy = await startBalancer({
       workers: 1,
-      // While the user's tests are recorded, send all requests to one service process, as would happen without Holdfast. Replays use all processes.
+      // While the user's tests are recorded, send all requests to one service process, as would happen without
+      // Holdfast. Replays use all processes.
       connect() {
         const server = testbed.frontUrl ? processes.nextServer() : processes.servers[0];
         return server && connectTo(server.port, [server.host!]);
@@ -273,7 +302,10 @@ export class RecordedRequestSource implements ActionSource {
     return recorder;
   }
 
-  /** Runs the tests. Failures are tolerated, because in-process mocks have no effect once another process serves the requests. @throws UsageError */
+  /**
+   * Runs the tests. Failures are tolerated, because in-process mocks have no effect once another process serves the
+   * requests. @throws UsageError
+   */
   private async runTests(
     deployment: Deployment,
     baseUrl: string,

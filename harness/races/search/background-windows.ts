@@ -1,14 +1,22 @@
-// Detecting whether a request does more work after its response takes a real wait. Most requests do not, so this module lets several share one wait.
+// Detecting whether a request does more work after its response takes a real wait. Most requests do not, so this module
+// lets several share one wait.
 import type { Profiler } from "./profiler.ts";
 
-/** How many requests are sent back to back before one shared wait for background work. A larger batch saves waiting now, but lengthens each request's later checks. */
+/**
+ * How many requests are sent back to back before one shared wait for background work. A larger batch saves waiting now,
+ * but lengthens each request's later checks.
+ */
 const ACTIONS_PER_BATCH = 12;
 /** Added to a measured wait, because timers fire late on a busy machine. */
 const LATE_TIMER_MARGIN_MS = 20;
 
-/** Runs actions back to back, and waits for background work only after the last. If none appears, later checks of each action wait only as long as the batch took. */
+/**
+ * Runs actions back to back, and waits for background work only after the last. If none appears, later checks of each
+ * action wait only as long as the batch took.
+ */
 export async function shortenBackgroundWaits(profilers: readonly Profiler[], isOver: () => boolean): Promise<void> {
-  // Do not batch the actions of a service that polls for work: the database reset between two actions would delete pending work before a poll finds it.
+  // Do not batch the actions of a service that polls for work: the database reset between two actions would delete
+  // pending work before a poll finds it.
   const all = profilers
     .filter(({ outline, idle }) => outline.sharesStart && idle.kinds.length === 0)
     .flatMap((profiler) => profiler.outline.actions.map((action) => ({ profiler, action })));

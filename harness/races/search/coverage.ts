@@ -1,4 +1,5 @@
-// Tracks which planned races and faults were really injected, so that a check cannot pass without having been exercised.
+// Tracks which planned races and faults were really injected, so that a check cannot pass without having been
+// exercised.
 
 import { createHash } from "node:crypto";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
@@ -12,11 +13,17 @@ import { FlakyRunError, type Profiler, RestoreFailedError } from "./profiler.ts"
 import type { Run } from "./runner.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** Returns a label for the action or pair of actions that a test case covers, such as "pay + refund". Sharded runs split their work by this label. */
+/**
+ * Returns a label for the action or pair of actions that a test case covers, such as "pay + refund". Sharded runs split
+ * their work by this label.
+ */
 export const formatActionNames = ({ trial }: SearchTask): string =>
   prefixWithScenarioName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
-/** Selects this machine's part of a `--shard` run by hashing action names, which are the same everywhere. An empty shard repeats the first actions, to have a verdict. */
+/**
+ * Selects this machine's part of a `--shard` run by hashing action names, which are the same everywhere. An empty shard
+ * repeats the first actions, to have a verdict.
+ */
 export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined): SearchTask[] {
   if (!shard) return tasks;
   const name = (task: SearchTask) =>
@@ -27,7 +34,10 @@ export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined):
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
-/** Drops the runs that target a command which the idle service sends too, unless there are no others. Such a command meets a request only by chance. */
+/**
+ * Drops the runs that target a command which the idle service sends too, unless there are no others. Such a command
+ * meets a request only by chance.
+ */
 function withoutHeartbeats(tasks: SearchTask[]): SearchTask[] {
   const ofRequest = tasks.filter(({ faults, profiler }) =>
     faults.every(({ at }) => !profiler.idle.kinds.includes(`${at.process} ${at.command}`)),
@@ -52,11 +62,14 @@ export class Coverage {
   private readonly succeeded = new Set<string>();
   /** For each job that could not be delivered twice, the reason. */
   readonly untestedJobs = new Map<string, string>();
-  /** The test runs whose planned pause or fault was not injected, because the service never sent the targeted command. */
+  /**
+   * The test runs whose planned pause or fault was not injected, because the service never sent the targeted command.
+   */
   readonly missed = new Set<SearchTask>();
 
   plan(tasks: readonly SearchTask[]): void {
-    // Select the runs that a pass requires. External errors and lock expiry are optional, because an action may call no external service and hold no lock.
+    // Select the runs that a pass requires. External errors and lock expiry are optional, because an action may call no
+    // external service and hold no lock.
     const isNeeded = ({ phase, trial, faults }: SearchTask) =>
       phase !== "further" &&
       trial.mode !== "refused" &&
@@ -74,7 +87,8 @@ export class Coverage {
     const cameAgain = !isRedelivered(trial) || !["not taken", "needless"].includes(outcome?.redelivery ?? "not taken");
     const isComplete = struck.length === faults.length && cameAgain && outcome?.wasClaimContested !== false;
     const wasInjected = needsStub ? outcome?.hasStubFault === true : isComplete;
-    // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other request from reaching the second pause.
+    // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other
+    // request from reaching the second pause.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
@@ -97,7 +111,10 @@ export class Coverage {
     return actions.map((action) => this.reasons.get(profiler)?.get(action)).find(Boolean);
   }
 
-  /** Marks actions as not tested if running them alone changed no data, or gave a different status than in the user's tests. */
+  /**
+   * Marks actions as not tested if running them alone changed no data, or gave a different status than in the user's
+   * tests.
+   */
   checkProfiles(profiler: Profiler): void {
     const { profiles, outline, idle } = profiler;
     const all = [...profiles.values()];
@@ -107,7 +124,8 @@ export class Coverage {
     ];
     const next =
       problems.join(" ") || "If the service keeps its state in Redis, read it in the scenario's observe function.";
-    // Look for a request in the scenario's `observe` function that always fails. A 404 is allowed, as it may check that something does not exist.
+    // Look for a request in the scenario's `observe` function that always fails. A 404 is allowed, as it may check that
+    // something does not exist.
     const failed = listFailedReadStatuses(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
@@ -129,7 +147,10 @@ export class Coverage {
     }
   }
 
-  /** Marks actions that never succeeded as not tested, since a request that always fails passes trivially. Call this after all races have run. */
+  /**
+   * Marks actions that never succeeded as not tested, since a request that always fails passes trivially. Call this
+   * after all races have run.
+   */
   checkAnswers(profiler: Profiler): void {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
@@ -138,7 +159,10 @@ export class Coverage {
     }
   }
 
-  /** Tells for each action or pair whether it counts as tested: at least half of its attempted pauses or faults were injected. Unpaused runs count only if no pause exists. */
+  /**
+   * Tells for each action or pair whether it counts as tested: at least half of its attempted pauses or faults were
+   * injected. Unpaused runs count only if no pause exists.
+   */
   listTried(property: string, isWanted: (task: SearchTask) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>
@@ -155,7 +179,10 @@ export class Coverage {
     return Object.fromEntries(entries);
   }
 
-  /** Records which races and faults were tested. If the user's `--schedules` limit ended the search (`isCutShort`), a pass needs each action but not each pair. */
+  /**
+   * Records which races and faults were tested. If the user's `--schedules` limit ended the search (`isCutShort`), a
+   * pass needs each action but not each pair.
+   */
   addEvidence(tally: SearchResultAggregator, isCutShort: boolean): void {
     const pairs = this.listTried(
       SERIALIZABLE,

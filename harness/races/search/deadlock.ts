@@ -3,12 +3,15 @@ import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 
 const MAY_WAIT_FOR_LOCK = /^(INSERT|UPDATE|DELETE|MERGE|SELECT|WITH|CALL|DO|LOCK|BEGIN|COMMIT)\b/;
 
-/** If PostgreSQL reported a deadlock, names the statement that it aborted and the one that was waiting at the same time. */
+/**
+ * If PostgreSQL reported a deadlock, names the statement that it aborted and the one that was waiting at the same time.
+ */
 export function describeDeadlock(entries: readonly RecordedTimelineEntry[]): string | undefined {
   const abortedAt = entries.findIndex(({ reply }) => reply?.startsWith(ERRORS.deadlock.code));
   const aborted = entries[abortedAt];
   if (!aborted) return undefined;
-  // Identify the other deadlocked statement by its long wait. It may not be pending any more, because its reply can arrive just before the error.
+  // Identify the other deadlocked statement by its long wait. It may not be pending any more, because its reply can
+  // arrive just before the error.
   const waits = listStatementWaits(entries.slice(0, abortedAt), aborted.atMs);
   const own = waits.findLast(({ command }) => command.text === aborted.text && command.process === aborted.process);
   const overlapMs = ({ command, endMs }: StatementWait) => endMs - Math.max(command.atMs, own?.command.atMs ?? 0);

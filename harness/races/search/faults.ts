@@ -17,7 +17,10 @@ export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; work
   { name: "delay-reply", ms: INJECTED_REPLY_DELAY_MS, only: "outside" },
 ];
 
-/** Lists the faults that a scenario search can inject. The long pause that lets a lease expire is available only on real processes. */
+/**
+ * Lists the faults that a scenario search can inject. The long pause that lets a lease expire is available only on real
+ * processes.
+ */
 export function listScenarioFaults(testbed: "virtual" | "warm"): CommandFaultName[] {
   if (testbed === "virtual") return FAULTS.map(({ name }) => name);
   return [...FAULTS.filter(({ worksOnRealProcesses }) => worksOnRealProcesses).map(({ name }) => name), LONG_PAUSE];

@@ -1,4 +1,5 @@
-// Turns the diff between a tested run and a sequential run into a reportable violation, with a message and the statements that caused it.
+// Turns the diff between a tested run and a sequential run into a reportable violation, with a message and the
+// statements that caused it.
 
 import { ATOMIC, CLAIMED_ONCE, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
@@ -41,7 +42,8 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     source === "reads" ? [] : source === "rows" ? toTableId(table) : `host:${host}`,
   );
   const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
-  // Blame only statements on tables whose data really changed. A statement that all requests share, such as a last-seen update, would merge unrelated bugs.
+  // Blame only statements on tables whose data really changed. A statement that all requests share, such as a last-seen
+  // update, would merge unrelated bugs.
   const changed = [...harmed, ...profiles.flatMap(({ changedTables }) => changedTables)];
   const sent = profiles.flatMap(({ commands, steps }) => (deliversJobTwice(trial) ? steps : commands));
   const writes = sent
@@ -49,7 +51,8 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     .filter((command) => command.sql === undefined || shareAnyResource(command.writes, changed));
   const harmful = writes.filter((command) => shareAnyResource(command.writes, harmed));
   const causing = harmful.length > 0 ? harmful : writes;
-  // Count the reads among the statements that identify the bug, because two different races may write through the same helper function.
+  // Count the reads among the statements that identify the bug, because two different races may write through the same
+  // helper function.
   const written = causing.flatMap((command) => command.writes);
   const reads = sent.filter(
     (command) => !command.isWrite && !command.isAfterWork && shareAnyResource(command.reads, written),
@@ -99,13 +102,19 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   });
 }
 
-/** Whether two violations are probably the same bug, because `later` involves all the SQL statements that caused `earlier`. */
+/**
+ * Whether two violations are probably the same bug, because `later` involves all the SQL statements that caused
+ * `earlier`.
+ */
 export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   earlier.property === later.property &&
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
-/** Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if the lines are unknown. */
+/**
+ * Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if
+ * the lines are unknown.
+ */
 export function haveDifferentSourceLines(one: ConfirmedViolation, other: ConfirmedViolation): boolean {
   const listLines = ({ violation, timeline }: ConfirmedViolation) =>
     skipHelperStackFrames(timeline.entries)
@@ -121,7 +130,10 @@ export function haveDifferentSourceLines(one: ConfirmedViolation, other: Confirm
 export const affectsOtherTables = ({ subjects }: Violation, other: Violation): boolean =>
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
 
-/** Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses with correct data. */
+/**
+ * Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses
+ * with correct data.
+ */
 export function rankSeverity({ property, rank }: Violation): number {
   if (rank) return 3;
   if (property === SERIALIZABLE || property === IDEMPOTENT || property === CLAIMED_ONCE) return 0;

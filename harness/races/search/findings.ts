@@ -27,9 +27,15 @@ import {
 } from "./judge-run.ts";
 import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 
-/** A violation must recur this many times before it is reported. It is then confirmed once more on a freshly restarted service. */
+/**
+ * A violation must recur this many times before it is reported. It is then confirmed once more on a freshly restarted
+ * service.
+ */
 const REQUIRED_REPRODUCTIONS = 2;
-/** A race is retried after up to this many failed attempts to reproduce it, because request timing is uncontrolled once the injected pause ends. */
+/**
+ * A race is retried after up to this many failed attempts to reproduce it, because request timing is uncontrolled once
+ * the injected pause ends.
+ */
 const MAX_FAILED_REPRODUCTIONS = 2;
 const MAX_LISTED_DUPLICATES = 5;
 
@@ -49,7 +55,10 @@ interface Finding extends ViolationOccurrence {
   alike: ViolationOccurrence[];
 }
 
-/** Whether two failures involve the same action. Action names are local to a scenario, except for requests recorded from the user's tests. */
+/**
+ * Whether two failures involve the same action. Action names are local to a scenario, except for requests recorded from
+ * the user's tests.
+ */
 const involveSameAction = (one: ViolationOccurrence, other: ViolationOccurrence): boolean =>
   (one.profiler === other.profiler || one.profiler.outline.recorded !== undefined) &&
   one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
@@ -109,7 +118,10 @@ export class Findings {
     );
   }
 
-  /** Whether a planned test run can be skipped, because it could only find a bug that is already reported or in the known-findings file. */
+  /**
+   * Whether a planned test run can be skipped, because it could only find a bug that is already reported or in the
+   * known-findings file.
+   */
   isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
     const key = toFindingKey(
@@ -120,14 +132,20 @@ export class Findings {
     return settled.some((other) => coversFinding(pickFindingKey(other), key));
   }
 
-  /** Whether the violation is in the user's known-findings file, or this run is generating that file. It then does not have to be reproduced. */
+  /**
+   * Whether the violation is in the user's known-findings file, or this run is generating that file. It then does not
+   * have to be reproduced.
+   */
   isKnown(violation: Violation, schedule: Schedule): boolean {
     return (
       this.options.collects === true || this.known.some((key) => coversFinding(key, toFindingKey(violation, schedule)))
     );
   }
 
-  /** Records a violation, and resolves with true if it is confirmed as a new finding. @param repairWaitMs replaces the full recovery time */
+  /**
+   * Records a violation, and resolves with true if it is confirmed as a new finding. @param repairWaitMs replaces the
+   * full recovery time
+   */
   async addViolation(
     profiler: Profiler,
     judged: JudgedRun,
@@ -152,24 +170,28 @@ export class Findings {
       return false;
     }
     const occurrence = { profiler, schedule, violation, foundAfter };
-    // Failures of different actions that share just one statement, such as that of a generic save helper, are not assumed to be the same bug.
+    // Failures of different actions that share just one statement, such as that of a generic save helper, are not
+    // assumed to be the same bug.
     const sharesEnough = ({ causes = [] }: Violation, other: Violation) =>
       causes.length > 1 || causes.length === other.causes?.length;
-    // Treat failures of different actions as one bug only if the second corrupts no additional table. Otherwise they might merely share a log table.
+    // Treat failures of different actions as one bug only if the second corrupts no additional table. Otherwise they
+    // might merely share a log table.
     const explains = (first: ViolationOccurrence, second: ViolationOccurrence) =>
       isSameBug(first.violation, second.violation) &&
       (involveSameAction(first, second) ||
         (sharesEnough(first.violation, second.violation) && !affectsOtherTables(second.violation, first.violation)));
     const explaining = this.found.filter((other) => explains(other, occurrence));
     const same = explaining.find((other) => involveSameAction(other, occurrence)) ?? explaining[0];
-    // Before listing this failure under an already reported bug, reproduce it once. On real processes, a background timer may have caused it.
+    // Before listing this failure under an already reported bug, reproduce it once. On real processes, a background
+    // timer may have caused it.
     if (same && profiler.runner.warm && !(await reproduceViolation(profiler, schedule, violation, 1)))
       this.noteUnrepeated(profiler, judged, violation);
     else same?.alike.push(occurrence);
     if (same || this.repaired.has(toViolationKey(violation, schedule))) return false;
     const shown = await this.confirm(profiler, judged, violation, repairWaitMs);
     if (!shown) return false;
-    // Merge into this bug any earlier findings that are only its symptoms, such as wrong responses caused by the same statements.
+    // Merge into this bug any earlier findings that are only its symptoms, such as wrong responses caused by the same
+    // statements.
     const lesser = this.found.filter((other) => explains(occurrence, other));
     const alike = lesser.flatMap((other) => [other, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
@@ -225,7 +247,10 @@ export class Findings {
     }
   }
 
-  /** Failures with the same SQL are first merged into one finding. This splits them again if the SQL comes from different source lines. */
+  /**
+   * Failures with the same SQL are first merged into one finding. This splits them again if the SQL comes from
+   * different source lines.
+   */
   private async splitByLines(first: Finding): Promise<void> {
     const parts = this.found.includes(first) ? [first] : [];
     const placed = parts.map((part): [ViolationOccurrence, Finding] => [part, part]);
@@ -245,17 +270,22 @@ export class Findings {
     }
   }
 
-  /** Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail. @throws HarnessError */
+  /**
+   * Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail. @throws
+   * HarnessError
+   */
   private async reproduce(occurrence: ViolationOccurrence): Promise<ConfirmedViolation | "not again" | undefined> {
     const { profiler, schedule, violation, foundAfter } = occurrence;
     try {
-      // Send each process a request first, because its hook for reporting source lines becomes active only with its first database connection.
+      // Send each process a request first, because its hook for reporting source lines becomes active only with its
+      // first database connection.
       for (const action of new Set(schedule.trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
       const shown = await reproduceViolation(profiler, schedule, violation, 1);
       if (shown) return { ...shown, foundAfter };
       if (profiler.runner.warm?.hasSkippedSetup) {
-        // The failure did not recur after the restart. Rerun the user's tests and try again, because it may need state that they left in the service's memory.
+        // The failure did not recur after the restart. Rerun the user's tests and try again, because it may need state
+        // that they left in the service's memory.
         await profiler.runner.warm.stop();
         return await this.reproduce(occurrence);
       }
@@ -278,18 +308,27 @@ export class Findings {
   }
 }
 
-/** Builds the key to look up in the user's known-findings file. A race always lists the `delay-request` fault, because the file's entry may or may not name it. */
+/**
+ * Builds the key to look up in the user's known-findings file. A race always lists the `delay-request` fault, because
+ * the file's entry may or may not name it.
+ */
 const toFindingKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
   property,
   kind,
   faults: [...uniqueFaultNames(faults), ...(property === SERIALIZABLE ? [PAUSE] : [])],
 });
 
-/** Identifies a violation that the service later repaired. The key includes the fault, because a service may recover from a broken connection but not from a kill. */
+/**
+ * Identifies a violation that the service later repaired. The key includes the fault, because a service may recover
+ * from a broken connection but not from a kill.
+ */
 const toViolationKey = ({ message }: Violation, { faults }: Schedule): string =>
   `${uniqueFaultNames(faults)} ${message}`;
 
-/** Replays a schedule until the violation has recurred `times` times. Resolves with the last run, or undefined if it does not recur. */
+/**
+ * Replays a schedule until the violation has recurred `times` times. Resolves with the last run, or undefined if it
+ * does not recur.
+ */
 async function reproduceViolation(
   profiler: Profiler,
   schedule: Schedule,

@@ -129,8 +129,9 @@ export function findDuplicatedLine(
 const MAX_PAUSE_MS = 900_000;
 
 /**
- * Whether no program could have prevented the harm of a pause that outlasted its lock. A conditional write protects data, and an
- * idempotency key protects a call, but nothing protects a call to a provider without keys. The data may then record both calls.
+ * Whether no program could have prevented the harm of a pause that outlasted its lock. A conditional write protects
+ * data, and an idempotency key protects a call, but nothing protects a call to a provider without keys. The data may
+ * then record both calls.
  */
 export function isBeyondLock({ run, ruling }: JudgedRun): boolean {
   const isKeyless = (table: string) => run.outcome?.tables[table]?.acceptsKeys !== true;
@@ -143,17 +144,25 @@ export function isBeyondLock({ run, ruling }: JudgedRun): boolean {
 export interface ToleratedFailure {
   /** When the failure occurs, as a clause such as "if the job's own lock expires". */
   condition: string;
-  /** A hint that names the option which turns this tolerated failure into an error. Empty if the user has explicitly allowed the failure. */
+  /**
+   * A hint that names the option which turns this tolerated failure into an error. Empty if the user has explicitly
+   * allowed the failure.
+   */
   advice: string;
 }
 
-/** Whether the run is a test of jobs, the queue library documents redelivery, or the user explicitly asked to test it. */
+/**
+ * Whether the run is a test of jobs, the queue library documents redelivery, or the user explicitly asked to test it.
+ */
 export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
   profiler.outline.isJob === true ||
   named.includes("redeliver") ||
   profiler.profiles.get(action)?.timing.job?.library !== undefined;
 
-/** Explains why a failure caused by delivering a job twice is tolerated. Returns undefined if it must fail the run. `named` lists the `--only-faults` values. */
+/**
+ * Explains why a failure caused by delivering a job twice is tolerated. Returns undefined if it must fail the run.
+ * `named` lists the `--only-faults` values.
+ */
 export function findToleratedFailure(
   profiler: Profiler,
   judged: JudgedRun,
@@ -165,7 +174,8 @@ export function findToleratedFailure(
   const isRepeat = !isKilled && judged.ruling!.nearest.data.some(({ isExtra }) => isExtra);
   if ((guarantee === "at-least-once" && isRepeat) || (guarantee === "at-most-once" && isKilled))
     return { condition: `as --guarantee ${guarantee} allows`, advice: "" };
-  // A key that a finished job leaves behind is its marker. The crash test checks that TTL against the time at which the queue redelivers.
+  // A key that a finished job leaves behind is its marker. The crash test checks that TTL against the time at which the
+  // queue redelivers.
   const hasExpired = trial.mode === "redelivered-late" || (faults[0]?.name === LONG_PAUSE && isBeyondLock(judged));
   return hasExpired && !named.includes(LONG_PAUSE)
     ? {

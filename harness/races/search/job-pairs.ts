@@ -10,7 +10,10 @@ import { canPauseBeforeCommit, makeTask, type SearchTask, sampleRepeats } from "
 export interface JobPairOutcome {
   /** How many pauses took place. */
   steps: number;
-  /** What went wrong in the last run that differed from the sequential ones. The search decides whether that is confirmed. */
+  /**
+   * What went wrong in the last run that differed from the sequential ones. The search decides whether that is
+   * confirmed.
+   */
   harm?: string;
   /** Why a second job proves nothing. */
   obstacle?: string;
@@ -25,7 +28,9 @@ const pausesRedis = ({ profiler, trial, faults }: SearchTask): boolean =>
 
 const SECOND_JOB_WITHOUT_EFFECT = "job 2 does nothing, so add the data that it needs";
 
-/** Whether the second job does its work when it runs alone. It may lack a row that the user prepared only for the first. */
+/**
+ * Whether the second job does its work when it runs alone. It may lack a row that the user prepared only for the first.
+ */
 function doesWork(first: ActionProfile, second: ActionProfile | undefined): boolean {
   const hasWrite = ({ steps }: ActionProfile, isCall: boolean) =>
     steps.some(({ isWrite, sql, words }) => isWrite && (!isCall || (sql === undefined && words === undefined)));
@@ -37,7 +42,10 @@ export class JobPairTester {
   private hasFailed = false;
   /** Whether a pause has fallen in a follow-up job, as all later ones would. */
   private hasPausedFollowUp = false;
-  /** The pauses that keep a worker from taking a second job. Those at a Redis command may only block the connection that its queue shares. */
+  /**
+   * The pauses that keep a worker from taking a second job. Those at a Redis command may only block the connection that
+   * its queue shares.
+   */
   private blockingPauses: "none" | "at Redis" | "all" = "none";
 
   constructor(outcome: JobPairOutcome) {
@@ -108,7 +116,8 @@ export class JobPairTester {
     const { isSecondQueued, isSecondTaken = false } = run.outcome?.overlap ?? {};
     const wasPaused = run.struck.length > 0;
     this.hasPausedFollowUp ||= run.outcome?.overlap?.followUps === "paused";
-    // Equal calls with one key may be one piece of work, such as creating a customer, or the key may be too coarse. Only the author knows.
+    // Equal calls with one key may be one piece of work, such as creating a customer, or the key may be too coarse.
+    // Only the author knows.
     if (mode === "consecutive-jobs")
       this.outcome.sharedCalls = run.outcome?.deduplicatedCalls?.filter(
         (call) => !ruling?.nearest.baseline.deduplicatedCalls?.includes(call),

@@ -1,4 +1,5 @@
-// Generates the test cases for a background job: it is delivered twice, or it runs before the request that enqueued it has finished.
+// Generates the test cases for a background job: it is delivered twice, or it runs before the request that enqueued it
+// has finished.
 
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
@@ -13,14 +14,19 @@ const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault
   { name: PAUSE, at, ms: 0, ...how },
 ];
 
-/** Lists the ways to deliver a job twice. Redelivery after the job has finished comes first, because that failure is the easiest to understand. */
+/**
+ * Lists the ways to deliver a job twice. Redelivery after the job has finished comes first, because that failure is the
+ * easiest to understand.
+ */
 export function listRedeliveryTests(profiler: Profiler, action: string): SearchTask[] {
   const { steps, timing } = profiler.profiles.get(action)!;
   const { row } = timing.job!;
-  // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show that work twice.
+  // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show
+  // that work twice.
   const undoesWork = row?.compared.some((column) => !row.kept.includes(column));
   const leaseAt = steps.findIndex((step) => mayAcquireRedisLock(step) && !isQueueCommand(step, timing.job!));
-  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the first command, nothing else would overlap, so that pause serves only a job that has no other.
+  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the
+  // first command, nothing else would overlap, so that pause serves only a job that has no other.
   const before = sampleRepeats(
     undoesWork || (profiler.outline.isJob && steps.length === 1) ? steps : steps.slice(1),
   ).map((step) => pauseAt(step));
@@ -36,7 +42,10 @@ export function listRedeliveryTests(profiler: Profiler, action: string): SearchT
   ];
 }
 
-/** Lists schedules that run a job before its request has finished, by pausing the request at each write after it enqueued the job. */
+/**
+ * Lists schedules that run a job before its request has finished, by pausing the request at each write after it
+ * enqueued the job.
+ */
 export function listJobRequestRaces(profiler: Profiler, action: string): SearchTask[] {
   const { commands, timing } = profiler.profiles.get(action)!;
   const { groups, keys, tables } = timing.job!;
@@ -47,13 +56,17 @@ export function listJobRequestRaces(profiler: Profiler, action: string): SearchT
   const later = own
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
-  // Pause the request at its last write first, because the most common bug is a job that runs before the request's COMMIT.
+  // Pause the request at its last write first, because the most common bug is a job that runs before the request's
+  // COMMIT.
   return sampleRepeats(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
     .toReversed()
     .map((command) => makeTask(profiler, "itself", "overtaken", [action], pauseAt(command)));
 }
 
-/** Whether a worker wrote to Redis or its queue in a way that a successful job does not, which suggests that it scheduled a retry. */
+/**
+ * Whether a worker wrote to Redis or its queue in a way that a successful job does not, which suggests that it
+ * scheduled a retry.
+ */
 export function mayHaveScheduledRetry(profiler: Profiler, action: string, sent: readonly SeenCommand[]): boolean {
   const { commands, timing } = profiler.profiles.get(action)!;
   const { catalog } = profiler.idle;
@@ -67,7 +80,10 @@ export function mayHaveScheduledRetry(profiler: Profiler, action: string, sent: 
   );
 }
 
-/** If a second worker skipped a duplicate job while the first was paused, returns a test case that then kills the first, to see whether the job is lost. */
+/**
+ * If a second worker skipped a duplicate job while the first was paused, returns a test case that then kills the first,
+ * to see whether the job is lost.
+ */
 export function listWorkerKillTests(task: SearchTask, { outcome, commands }: Run): SearchTask[] {
   const { profiler, trial, faults } = task;
   const [pause] = faults;

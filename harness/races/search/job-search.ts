@@ -1,4 +1,5 @@
-// Tests whether background jobs are idempotent: plans duplicate deliveries, and tracks tolerated failures and jobs that could not be tested.
+// Tests whether background jobs are idempotent: plans duplicate deliveries, and tracks tolerated failures and jobs that
+// could not be tested.
 
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { redactSecrets } from "../../core/secrets.ts";
@@ -20,9 +21,15 @@ import { makeTask, type SearchTask } from "./schedules.ts";
 
 export interface JobRedeliveryOptions {
   redelivers?: boolean | undefined;
-  /** The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults then fail the run. */
+  /**
+   * The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults
+   * then fail the run.
+   */
   namedFaults?: readonly string[] | undefined;
-  /** The fault names that the user passed to `--skip-faults`. A redelivery is then not combined with those faults either. */
+  /**
+   * The fault names that the user passed to `--skip-faults`. A redelivery is then not combined with those faults
+   * either.
+   */
   skippedFaults?: readonly string[] | undefined;
   /** If given, the search records here which kinds of redelivery happened. */
   deliveries?: DeliveryOutcomes | undefined;
@@ -46,7 +53,9 @@ export type DeliveryOutcomes = Partial<
   Record<"afterwards" | "concurrently", { harm: "repeated" | "key reused" | undefined; assumptions: Assumption[] }>
 >;
 
-/** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
+/**
+ * The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs.
+ */
 const MAX_KILLS_PER_JOB = 2;
 
 const NOT_REDELIVERED_MESSAGE =
@@ -56,7 +65,10 @@ const UNKNOWN_QUEUE_MESSAGE =
 const JOB_WROTE_NOTHING_MESSAGE =
   "The job wrote no row and no key, and called no stub, so a duplicate run cannot be detected.";
 
-/** Classifies a duplicate-delivery test by its extra fault: a worker kill, lock expiry or none. A tolerated failure is reported once per class. */
+/**
+ * Classifies a duplicate-delivery test by its extra fault: a worker kill, lock expiry or none. A tolerated failure is
+ * reported once per class.
+ */
 const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string =>
   task.trial.mode === "redelivered-and-killed"
     ? "kill"
@@ -87,7 +99,10 @@ export class JobRedeliveryTester {
   private readonly redelivers: boolean;
   private readonly deliveries: DeliveryOutcomes | undefined;
   private readonly claimRace: ClaimRaceOutcome | undefined;
-  /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
+  /**
+   * For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if
+   * that failure is tolerated.
+   */
   private readonly harms = new Map<string, Map<string, string | undefined>>();
   private readonly kills = new Map<string, number>();
 
@@ -144,7 +159,10 @@ export class JobRedeliveryTester {
     if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumptions };
   }
 
-  /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */
+  /**
+   * Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry
+   * or a kill shows nothing new.
+   */
   isRedundant(task: SearchTask): boolean {
     if (task.profiler.outline.isJobPair) return this.pairs.isRedundant(task);
     if (!isRedelivered(task.trial)) return false;
@@ -157,7 +175,9 @@ export class JobRedeliveryTester {
     return harms?.get(sort) !== undefined && this.coverage.listTried(IDEMPOTENT)[target] === true;
   }
 
-  /** After a job has survived delivery to two workers, returns further test cases in which the first worker is killed. */
+  /**
+   * After a job has survived delivery to two workers, returns further test cases in which the first worker is killed.
+   */
   listFollowUpTasks(task: SearchTask, { run }: JudgedRun): SearchTask[] {
     const target = formatActionNames(task);
     if (run.outcome?.redelivery === "not taken") this.coverage.untestedJobs.set(target, NOT_REDELIVERED_MESSAGE);
@@ -166,7 +186,10 @@ export class JobRedeliveryTester {
     return kills;
   }
 
-  /** Returns true if this failure of a redelivered job does not fail the run. It is then not guaranteed, or makes the verdict UNKNOWN. */
+  /**
+   * Returns true if this failure of a redelivered job does not fail the run. It is then not guaranteed, or makes the
+   * verdict UNKNOWN.
+   */
   tolerate(task: SearchTask, judged: JudgedRun, { message }: Violation): boolean {
     if (!isRedelivered(task.trial) || !judged.ruling) return false;
     const excuse = findToleratedFailure(task.profiler, judged, this.namedFaults);
@@ -191,7 +214,10 @@ export class JobRedeliveryTester {
     return true;
   }
 
-  /** Marks idempotence as untested for jobs that could not be redelivered. With `--tests`, the route table shows this instead. */
+  /**
+   * Marks idempotence as untested for jobs that could not be redelivered. With `--tests`, the route table shows this
+   * instead.
+   */
   reportUntested(): void {
     for (const { profiler, action, reason } of this.listUntested())
       if (!profiler.outline.recorded && canBeRedelivered(profiler, action, this.namedFaults))
@@ -238,7 +264,8 @@ export class JobRedeliveryTester {
       if (reason) return { route, grade: "left out", detail: reason };
       if (pending.some((task) => task.profiler === profiler && isRedelivered(task.trial)))
         return createUntestedRouteRow(route);
-      // The job was not delivered twice. Report it as untested, unless it is not in `tried` at all, which means that another machine (`--shard`) tests it.
+      // The job was not delivered twice. Report it as untested, unless it is not in `tried` at all, which means that
+      // another machine (`--shard`) tests it.
       if (!tried[target])
         return target in tried ? { route, grade: "left out", detail: "It was not delivered twice." } : [];
       const limit = this.harms.get(target)?.get("plain");

@@ -1,4 +1,5 @@
-// Runs a test case and compares its result with sequential runs of the same requests. A mismatch is checked against one more such run before it is reported.
+// Runs a test case and compares its result with sequential runs of the same requests. A mismatch is checked against one
+// more such run before it is reported.
 
 import { isDeepStrictEqual } from "node:util";
 import { isAccepted, isSuccess, type Outcome } from "../../service/data/outcome.ts";
@@ -31,9 +32,14 @@ import { judgeConsecutiveJobs } from "./shared-keys.ts";
 export interface JudgedRun {
   schedule: Schedule;
   run: Run;
-  /** The result of comparing this run with sequential runs of the same requests. Undefined if the run ended early, for example by a crash. */
+  /**
+   * The result of comparing this run with sequential runs of the same requests. Undefined if the run ended early, for
+   * example by a crash.
+   */
   ruling: RunVerdict | undefined;
-  /** Compares a later snapshot of the data with the same expected results, to see whether the service has repaired it. */
+  /**
+   * Compares a later snapshot of the data with the same expected results, to see whether the service has repaired it.
+   */
   judgeAgain?(outcome: Outcome): RunVerdict;
 }
 
@@ -47,7 +53,10 @@ export const runSchedule = (
   hints?: Partial<TestRunSettings>,
 ): Promise<Run> => profiler.play(schedule, { probe: findActionToRepeatAfterFault(schedule.trial), ...hints }, options);
 
-/** Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs. @throws BaselineFailedError, FlakyRunError */
+/**
+ * Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs. @throws
+ * BaselineFailedError, FlakyRunError
+ */
 export async function runAndCheckSchedule(
   profiler: Profiler,
   schedule: Schedule,
@@ -65,11 +74,20 @@ export async function runAndCheckSchedule(
   );
 }
 
-/** Limits on how often two requests are simply sent concurrently: `least` to `most` times, stopping after about `commands` database commands. */
+/**
+ * Limits on how often two requests are simply sent concurrently: `least` to `most` times, stopping after about
+ * `commands` database commands.
+ */
 const RACE_ATTEMPT_LIMITS = { least: 6, most: 24, commands: 600 };
-/** A race that was found by simply sending two requests concurrently recurs only by chance, so reproducing it gets this many times as many attempts. */
+/**
+ * A race that was found by simply sending two requests concurrently recurs only by chance, so reproducing it gets this
+ * many times as many attempts.
+ */
 const REPRODUCTION_ATTEMPTS_FACTOR = 8;
-/** An action whose background work takes longer than this is raced only the minimum number of times, because each run is slow. */
+/**
+ * An action whose background work takes longer than this is raced only the minimum number of times, because each run is
+ * slow.
+ */
 const SLOW_ACTION_THRESHOLD_MS = 50;
 
 function countRaceAttempts(profiler: Profiler, { actions }: ScenarioTrial): number {
@@ -82,8 +100,8 @@ function countRaceAttempts(profiler: Profiler, { actions }: ScenarioTrial): numb
 }
 
 /**
- * Repeatedly sends both requests concurrently without pauses, to catch races that pausing commands cannot. Returns the first violation, if
- * there is one.
+ * Repeatedly sends both requests concurrently without pauses, to catch races that pausing commands cannot. Returns the
+ * first violation, if there is one.
  * @throws BaselineFailedError, FlakyRunError
  */
 async function raceWithoutPauses(
@@ -98,11 +116,14 @@ async function raceWithoutPauses(
   for (let [pairs, judged] = [1, first]; ; pairs++) {
     const { ruling, run } = judged;
     if (!ruling) return judged;
-    // Stop repeating the race at the first 429, because an in-memory rate limiter would reject all further requests too.
+    // Stop repeating the race at the first 429, because an in-memory rate limiter would reject all further requests
+    // too.
     if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? judged : telling;
-    // Ignore unexpected data that a background timer wrote. The race is repeated so often that a timer is bound to fire during some run.
+    // Ignore unexpected data that a background timer wrote. The race is repeated so often that a timer is bound to fire
+    // during some run.
     if (isViolation(ruling) && !profiler.isCausedByTimer(ruling)) {
-      // Run the requests sequentially just as often. If the service is merely nondeterministic, those runs will differ too, and no race is reported.
+      // Run the requests sequentially just as often. If the service is merely nondeterministic, those runs will differ
+      // too, and no race is reported.
       for (let runs = 1; runs < pairs; runs++) await profiler.findBaselines({ mode: "serial", actions }, "one more");
       return judged;
     }
@@ -112,7 +133,10 @@ async function raceWithoutPauses(
   }
 }
 
-/** Caches sequential runs early. Confirming a bug needs two from different seconds, so this saves a wait per bug. Errors are ignored, as they recur later. */
+/**
+ * Caches sequential runs early. Confirming a bug needs two from different seconds, so this saves a wait per bug. Errors
+ * are ignored, as they recur later.
+ */
 export async function precomputeSequentialRuns(
   trials: readonly { profiler: Profiler; trial: ScenarioTrial }[],
 ): Promise<void> {
@@ -131,9 +155,9 @@ const mayHaveOpenJob = (profiler: Profiler, { actions: [first = ""] }: ScenarioT
   (!profiler.profiles.get(first)!.timing.job!.library && mayHaveScheduledRetry(profiler, first, run.commands));
 
 /**
- * Lists the sequential runs in which both producers precede both jobs, so that the first job sees the second producer's data.
- * A job that has made its call cannot stand in for a later one that its producer dropped. In a known queue, both jobs may also precede
- * their follow-up jobs.
+ * Lists the sequential runs in which both producers precede both jobs, so that the first job sees the second producer's
+ * data. A job that has made its call cannot stand in for a later one that its producer dropped. In a known queue, both
+ * jobs may also precede their follow-up jobs.
  */
 function listQueuedOrders(profiler: Profiler, { trial, faults }: Schedule, outcome: Outcome): SequentialRequestOrder[] {
   const { commands, steps, timing } = profiler.profiles.get(trial.actions[0]!)!;
@@ -155,7 +179,10 @@ const listBothOrders = (mode: SequentialRequestOrder["mode"], trial: ScenarioTri
 
 const ranFollowUpsLast = ({ overlap }: Outcome): boolean => overlap?.followUps === "last";
 
-/** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */
+/**
+ * Whether the service may still finish a half-done request later, for example through a retried job, so that it is
+ * worth waiting before reporting a bug.
+ */
 export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
   return (
     testsClientRetry(trial) ||
@@ -164,7 +191,10 @@ export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }
   );
 }
 
-/** Reruns a failed test case, and gives the service its full recovery time to repair the data. That is slow, so it is done only after partial work was found. */
+/**
+ * Reruns a failed test case, and gives the service its full recovery time to repair the data. That is slow, so it is
+ * done only after partial work was found.
+ */
 export function recheckAfterRecovery(
   profiler: Profiler,
   { schedule, run, judgeAgain }: JudgedRun,
@@ -207,7 +237,8 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     ruling = judge(outcome, baselines, rules);
   }
   if (isViolation(ruling)) {
-    // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a later second before reporting a mismatch.
+    // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a
+    // later second before reporting a mismatch.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
     const refusals =
@@ -224,7 +255,8 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
     baselines = [
       ...baselines,
       ...(await gather(others, 2)),
-      // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise their background work may itself have raced.
+      // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise
+      // their background work may itself have raced.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];
     ruling = judge(outcome, baselines, rules);

@@ -1,4 +1,5 @@
-// Guesses where a race condition is most likely, so that those places are tested first. The guess never affects the verdict.
+// Guesses where a race condition is most likely, so that those places are tested first. The guess never affects the
+// verdict.
 
 import type { SeenCommand } from "../../search/strategy.ts";
 import { analyzeDataAccess, LOCKING_READ, shareAnyResource, toTableId } from "../../service/data/access.ts";
@@ -7,7 +8,10 @@ import { findLock } from "../../service/queues/job-commands.ts";
 import { PAUSE, type ScenarioOutline } from "../../service/scenario/trial.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** The writes to a table or key that the same request has read before, unless a lock, a serializable transaction or a unique index protects them. */
+/**
+ * The writes to a table or key that the same request has read before, unless a lock, a serializable transaction or a
+ * unique index protects them.
+ */
 export function listUnlockedReadModifyWrites<Command extends SeenCommand>(
   commands: readonly Command[],
   catalog = NO_CATALOG,
@@ -34,7 +38,10 @@ export function listUnlockedReadModifyWrites<Command extends SeenCommand>(
   return found;
 }
 
-/** Whether a plain INSERT follows only lookups of its table by a unique key. In a race, PostgreSQL then rejects the second row, and the data stays correct. */
+/**
+ * Whether a plain INSERT follows only lookups of its table by a unique key. In a race, PostgreSQL then rejects the
+ * second row, and the data stays correct.
+ */
 function insertsCheckedUniqueKey(insert: SeenCommand, earlier: readonly SeenCommand[], { tables }: Catalog): boolean {
   if (!/^\s*INSERT\b(?!.*\bON\s+CONFLICT\b)/is.test(insert.sql ?? "")) return false;
   const { writes } = analyzeDataAccess(insert, NO_CATALOG);
@@ -48,7 +55,10 @@ function insertsCheckedUniqueKey(insert: SeenCommand, earlier: readonly SeenComm
   });
 }
 
-/** Sorts scenarios so that likely races come first, and single requests before pairs. Within a rank, routes alternate, so that a slow one does not delay the others. */
+/**
+ * Sorts scenarios so that likely races come first, and single requests before pairs. Within a rank, routes alternate,
+ * so that a slow one does not delay the others.
+ */
 export function sortByRaceLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
   const workByRoute = new Map<string, number>();
   const ranked = outlines.map((outline) => {
@@ -62,7 +72,10 @@ export function sortByRaceLikelihood(outlines: readonly ScenarioOutline[]): Scen
   return ranked.sort((a, b) => a.rank - b.rank || a.work - b.work).map(({ outline }) => outline);
 }
 
-/** Whether a test case pauses a request between reading data without a lock and writing that data, which is where lost updates occur. */
+/**
+ * Whether a test case pauses a request between reading data without a lock and writing that data, which is where lost
+ * updates occur.
+ */
 export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phase }: SearchTask): boolean {
   if (
     trial.mode !== "interleaved" ||

@@ -1,4 +1,5 @@
-// Measures a scenario without faults: what the service does while idle, which commands each action sends, and the results of sequential runs.
+// Measures a scenario without faults: what the service does while idle, which commands each action sends, and the
+// results of sequential runs.
 
 import { isTelemetryHost } from "../../core/host-names.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
@@ -32,7 +33,9 @@ import { findTimeDifferences, formatDuration } from "../judge/times.ts";
 import type { Run, ScenarioRunner, ScheduleRunOptions } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {
-  /** True if the command came after the action's response and its last write, so that it is probably an unrelated poll. */
+  /**
+   * True if the command came after the action's response and its last write, so that it is probably an unrelated poll.
+   */
   isAfterWork: boolean;
 }
 
@@ -51,7 +54,10 @@ export interface ActionProfile {
   changedRowCount: number;
   /** The tables into which the action inserts. A table is listed once for each inserted row. */
   additions: string[];
-  /** The values that the user's `observe` function read back from the service: first without running the action, then after running it. */
+  /**
+   * The values that the user's `observe` function read back from the service: first without running the action, then
+   * after running it.
+   */
   reads: Row[];
   hasEffect: boolean;
   hasCallback: boolean;
@@ -62,7 +68,10 @@ export interface IdleServiceBehaviour extends Pick<IdleServiceSnapshots, "refusa
   activity: IdleActivity;
 }
 
-/** Thrown if the service crashes or stops early even without faults, so that there is no expected result to compare other runs with. */
+/**
+ * Thrown if the service crashes or stops early even without faults, so that there is no expected result to compare
+ * other runs with.
+ */
 export class BaselineFailedError extends Error {
   readonly run: Run;
   /** Replays the failed run with a timeline, for the report. */
@@ -89,10 +98,16 @@ export class FlakyRunError extends Error {}
 /** Thrown if the data that an action uses could not be restored. The message is ready to show to the user. */
 export class RestoreFailedError extends FlakyRunError {}
 
-/** Thrown if an action gets no response even when run alone. The action is then skipped, because every further run would wait for the full timeout. */
+/**
+ * Thrown if an action gets no response even when run alone. The action is then skipped, because every further run would
+ * wait for the full timeout.
+ */
 export class NoResponseError extends Error {}
 
-/** If an action still seems to write this long after its response, it is measured a second time, because the write may have come from an unrelated timer. */
+/**
+ * If an action still seems to write this long after its response, it is measured a second time, because the write may
+ * have come from an unrelated timer.
+ */
 const REMEASURE_BACKGROUND_WORK_ABOVE_MS = 100;
 
 export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleServiceBehaviour> {
@@ -118,9 +133,15 @@ export class Profiler {
   readonly outline: ScenarioOutline;
   readonly idle: IdleServiceBehaviour;
   readonly profiles = new Map<string, ActionProfile>();
-  /** The commands that the service sends without any request or job, such as polls and heartbeats, with their values stripped. */
+  /**
+   * The commands that the service sends without any request or job, such as polls and heartbeats, with their values
+   * stripped.
+   */
   readonly backgroundKinds: Set<string>;
-  /** The names of all tables, external endpoints and `observe` results seen so far, used to warn about `ignore` entries that match nothing. */
+  /**
+   * The names of all tables, external endpoints and `observe` results seen so far, used to warn about `ignore` entries
+   * that match nothing.
+   */
   readonly seenNames = new Set<string>();
   /** For each action, a shorter time to wait for background work, if an earlier run has shown that none comes later. */
   readonly shortWindowsMs = new Map<string, number | undefined>();
@@ -145,7 +166,10 @@ export class Profiler {
     return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
   }
 
-  /** The tables that vary between identical runs although no action writes them. They are assumed to be written by infrequent timers, and are not compared. */
+  /**
+   * The tables that vary between identical runs although no action writes them. They are assumed to be written by
+   * infrequent timers, and are not compared.
+   */
   get timerTables(): string[] {
     return [...this.driftingTables].filter((table) => !this.isWritten(table));
   }
@@ -158,7 +182,10 @@ export class Profiler {
     return this.writes.includes(toTableId(table));
   }
 
-  /** Whether only tables that no action writes have unexpected data, which points to a background timer instead of a race. */
+  /**
+   * Whether only tables that no action writes have unexpected data, which points to a background timer instead of a
+   * race.
+   */
   isCausedByTimer({ nearest: { data, statuses } }: RunVerdict): boolean {
     return (
       statuses.length === 0 &&
@@ -167,7 +194,10 @@ export class Profiler {
     );
   }
 
-  /** Lists the tables and columns of the queue that holds the action's job. A queue logs each delivery, so they are ignored when a job is delivered twice on purpose. */
+  /**
+   * Lists the tables and columns of the queue that holds the action's job. A queue logs each delivery, so they are
+   * ignored when a job is delivered twice on purpose.
+   */
   listQueueFields(action: string): string[] {
     const { job } = this.timings[action] ?? {};
     return job ? listQueueFields(job, this.idle.catalog) : [];
@@ -179,8 +209,8 @@ export class Profiler {
 
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
     if (!this.runner.warm || !findNondeterminism(runs, this.rules)) return undefined;
-    // Blame a varying table on a background timer only if some SQL statement wrote it by name. Otherwise a database trigger that the action fired
-    // may be the writer.
+    // Blame a varying table on a background timer only if some SQL statement wrote it by name. Otherwise a database
+    // trigger that the action fired may be the writer.
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
     const { writes } = joinAccesses(commands.map((command) => analyzeDataAccess(command, this.idle.catalog)));
     for (const table of findUnstableTables(runs, this.rules))
@@ -218,7 +248,10 @@ export class Profiler {
       );
   }
 
-  /** Runs the actions without injecting faults. @throws BaselineFailedError if the run ends early, for example by a crash */
+  /**
+   * Runs the actions without injecting faults. @throws BaselineFailedError if the run ends early, for example by a
+   * crash
+   */
   private async playWithoutFaults(
     mode: Mode,
     actions: readonly string[],
@@ -237,7 +270,8 @@ export class Profiler {
   }
 
   /**
-   * Runs an action alone to record its commands, timing and data changes. Throws if the service crashes, does not respond, or behaves nondeterministically.
+   * Runs an action alone to record its commands, timing and data changes. Throws if the service crashes, does not
+   * respond, or behaves nondeterministically.
    * @throws BaselineFailedError, FlakyRunError, NoResponseError
    */
   async profileAction(action: string): Promise<ActionProfile> {
@@ -246,7 +280,8 @@ export class Profiler {
     const attempt = this.measureAction(action);
     await attempt.catch(() => {});
     if (!warm || !this.outline.recorded || !this.wasExhausted) return await attempt;
-    // Tests of other routes may have exhausted an in-memory rate limiter or a connection pool, so restart the service and measure again.
+    // Tests of other routes may have exhausted an in-memory rate limiter or a connection pool, so restart the service
+    // and measure again.
     this.profiles.delete(action);
     await warm.restart();
     return await this.measureAction(action);
@@ -255,7 +290,8 @@ export class Profiler {
   private async measureAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
     let profiled = await this.runProfilingTrial(action);
-    // If the service sent a command after its response although we waited only briefly, more may follow. Measure again with the full wait.
+    // If the service sent a command after its response although we waited only briefly, more may follow. Measure again
+    // with the full wait.
     const isLate = ({ atMs = 0 }: Command) => atMs > profiled.outcome.profiling!.answeredMs;
     if (this.shortWindowsMs.get(action) !== undefined && profiled.commands.some(isLate)) {
       this.shortWindowsMs.delete(action);
@@ -278,17 +314,20 @@ export class Profiler {
       ...(warm && { polls: this.findPolls(profiled.commands, profiled.timing) }),
     };
     this.writes.push(...joinAccesses(own).writes);
-    // Send the request to every service process, and to one of them twice. State that a process keeps in memory then shows up as differing results.
+    // Send the request to every service process, and to one of them twice. State that a process keeps in memory then
+    // shows up as differing results.
     const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
     const drift = this.checkForDrift([profiled.outcome, ...alone]);
     if (drift) throw new FlakyRunError(drift);
     const none = await this.findBaselines({ mode: "serial", actions: [] }, 2);
     const masks = { ...this.rules, noise: new Set([...findVolatileFields([alone, none]), ...this.rules.noise]) };
     const changes = findDifferences(alone[0]!, none[0]!, masks);
-    // Also count every table that changed as written, because cascades and triggers write tables that no statement names.
+    // Also count every table that changed as written, because cascades and triggers write tables that no statement
+    // names.
     const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableId(table));
     this.writes.push(...writes);
-    // Keep only the commands that the action sends every time. Its first call also fills caches and opens connections, which later calls do not.
+    // Keep only the commands that the action sends every time. Its first call also fills caches and opens connections,
+    // which later calls do not.
     const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(toCommandKey)));
     const comesAgain = (command: Command) => places.every((sent) => sent.has(toCommandKey(command)));
     const commands = warm ? profiled.commands.filter(comesAgain) : profiled.commands;
@@ -315,7 +354,10 @@ export class Profiler {
     return profile;
   }
 
-  /** Whether sending the request a second time is rejected, as with a one-time token. That proves that it changes something, even if no compared data shows it. */
+  /**
+   * Whether sending the request a second time is rejected, as with a one-time token. That proves that it changes
+   * something, even if no compared data shows it.
+   */
   private async isSingleUse(action: string): Promise<boolean> {
     if (!this.outline.recorded?.hasWritten) return false;
     const twice = await this.findBaselines({ mode: "serial", actions: [action, action] }, 2);
@@ -333,7 +375,10 @@ export class Profiler {
     return [...new Set(polls.map(({ kind }) => kind))];
   }
 
-  /** Runs an action alone and times it. Writes that a previous run (`earlier`) did not send are attributed to background timers. */
+  /**
+   * Runs an action alone and times it. Writes that a previous run (`earlier`) did not send are attributed to background
+   * timers.
+   */
   private async runProfilingTrial(action: string, earlier?: readonly Command[]) {
     const {
       outcome,
@@ -362,7 +407,8 @@ export class Profiler {
   }
 
   /**
-   * Returns at least `count` results of running the actions sequentially, cached where possible. "one more" forces a new run.
+   * Returns at least `count` results of running the actions sequentially, cached where possible. "one more" forces a
+   * new run.
    * @param probe an action to call once more at the end of each run
    * @throws BaselineFailedError, FlakyRunError
    */

@@ -45,7 +45,8 @@ export function collectWarnings(
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.`, needsExample: true });
-  // The report lists the fields that were not compared. Omit database-generated columns and timestamps from that list, because users expect those.
+  // The report lists the fields that were not compared. Omit database-generated columns and timestamps from that list,
+  // because users expect those.
   const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
     (table.generated ?? []).map((column) => `${name}.${column}`),
   );

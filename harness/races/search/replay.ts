@@ -1,4 +1,5 @@
-// Replays a stored failure. The file holds no expected results, so they are recomputed by running the current code sequentially.
+// Replays a stored failure. The file holds no expected results, so they are recomputed by running the current code
+// sequentially.
 
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
@@ -60,7 +61,8 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
 function attachVerdict(profiler: Profiler, judged: JudgedRun): Run {
   const { run, schedule, ruling } = judged;
   const violation = findViolation(profiler, judged);
-  // Verify that the requests still do something. A service that now rejects all of them would behave the same concurrently and sequentially, and pass.
+  // Verify that the requests still do something. A service that now rejects all of them would behave the same
+  // concurrently and sequentially, and pass.
   const coverage = new Coverage();
   coverage.checkProfiles(profiler);
   const property = findTestedProperty(schedule.trial);

@@ -14,17 +14,26 @@ import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** Whether the action queries a database but never writes. False if it sends no query at all, since it may then change in-memory state. */
+/**
+ * Whether the action queries a database but never writes. False if it sends no query at all, since it may then change
+ * in-memory state.
+ */
 export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
   [...profiles.values()].some(
     ({ commands, access }) => commands.length > 0 && !writesUnignoredData(access, ignoredTables),
   );
 
-/** Whether a recorded request changed no data, both in the user's tests and when replayed. Its HTTP method is irrelevant. */
+/**
+ * Whether a recorded request changed no data, both in the user's tests and when replayed. Its HTTP method is
+ * irrelevant.
+ */
 export const changesNothing = ({ outline, profiles }: Profiler): boolean =>
   outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
 
-/** Builds the report's row for each route. `errors` holds the statuses of routes where a race caused a 5xx response but left correct data. */
+/**
+ * Builds the report's row for each route. `errors` holds the statuses of routes where a race caused a 5xx response but
+ * left correct data.
+ */
 export function listRoutes(
   profilers: readonly Profiler[],
   coverage: Coverage,
@@ -61,7 +70,8 @@ export function listRoutes(
         detail: `No race found. Not yet tested: ${formatCountWithNoun(left.length, "fault")}.`,
       };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
-    // No race was tested on this route. Report that, unless the route is not in `tried` at all, which means that another machine (`--shard`) tests it.
+    // No race was tested on this route. Report that, unless the route is not in `tried` at all, which means that
+    // another machine (`--shard`) tests it.
     return profiler.outline.name in tried
       ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
       : undefined;

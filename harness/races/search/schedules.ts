@@ -1,4 +1,5 @@
-// Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a fault. Likely bugs come first.
+// Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a
+// fault. Likely bugs come first.
 
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { CommandFaultName } from "../../contracts/search-faults.ts";
@@ -15,7 +16,10 @@ import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../../service/scena
 import { FAULTS } from "./faults.ts";
 import type { ActionProfile, Command, Profiler } from "./profiler.ts";
 
-/** The order of testing: each request races with itself, then with others, then faults, then kills. A pass requires those; "further" holds optional, unlikely cases. */
+/**
+ * The order of testing: each request races with itself, then with others, then faults, then kills. A pass requires
+ * those; "further" holds optional, unlikely cases.
+ */
 export const SEARCH_PHASES = ["itself", "pairs", "faults", "kills", "further"] as const;
 export type SearchPhase = (typeof SEARCH_PHASES)[number];
 
@@ -24,11 +28,20 @@ export interface SearchTask extends Schedule {
   phase: SearchPhase;
 }
 
-/** How long one request is paused so that a second can overtake it. This is enough for a quick request to finish, but far below usual timeouts. */
+/**
+ * How long one request is paused so that a second can overtake it. This is enough for a quick request to finish, but
+ * far below usual timeouts.
+ */
 const DEFAULT_REQUEST_PAUSE_MS = 200;
-/** The longest pause of a request. A longer one would trigger timeouts in the service or its client, instead of only reordering commands. */
+/**
+ * The longest pause of a request. A longer one would trigger timeouts in the service or its client, instead of only
+ * reordering commands.
+ */
 const MAX_REQUEST_PAUSE_MS = 1_000;
-/** If a loop repeats a database command, pauses and faults are injected at only this many of the repetitions: the first few and the last. */
+/**
+ * If a loop repeats a database command, pauses and faults are injected at only this many of the repetitions: the first
+ * few and the last.
+ */
 const MAX_SAMPLES_OF_REPEATED_COMMAND = 4;
 
 /** All unordered pairs of actions to race, normally including each action with itself. */
@@ -47,7 +60,10 @@ export function listRaceAndFaultTests(profiler: Profiler, allowed: readonly Comm
   ];
 }
 
-/** Sorts test cases by search phase, and round-robin within a phase, so that every pair of actions is tested once before any is tested twice. */
+/**
+ * Sorts test cases by search phase, and round-robin within a phase, so that every pair of actions is tested once before
+ * any is tested twice.
+ */
 export const sortTasks = (tasks: readonly SearchTask[]): SearchTask[] =>
   SEARCH_PHASES.flatMap((phase) =>
     groupByOccurrence(
@@ -85,7 +101,8 @@ function listRaceTests(profiler: Profiler, pair: [string, string], allowed: read
     const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
     const leaseAt = profiler.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayAcquireRedisLock) : -1;
     for (const command of sampleRepeats(own)) {
-      // Pausing at a write whose data the other request never touches rarely finds a bug, so such test cases are optional and run last.
+      // Pausing at a write whose data the other request never touches rarely finds a bug, so such test cases are
+      // optional and run last.
       const isAside =
         profiler.outline.isPairOnly && command.writes.length > 0 && !hasReadWriteConflict(command, rival.access);
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : phase));
@@ -94,23 +111,28 @@ function listRaceTests(profiler: Profiler, pair: [string, string], allowed: read
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
       for (const afterRows of listRowCountsToPauseAt(command, first, rival))
         inside.push(pause(command.at, phase, { afterRows }));
-      // Only autocommit statements need an extra pause just before they commit. An explicit transaction already gets a pause at its COMMIT statement.
+      // Only autocommit statements need an extra pause just before they commit. An explicit transaction already gets a
+      // pause at its COMMIT statement.
       if (!canPauseBeforeCommit(command)) continue;
       const task = pause(command.at, isAside ? "further" : phase, { isInside: true });
       inside.push(task);
       if (profiler.runner.warm) inside.push(...listCommitRaces(task, own.slice(0, own.indexOf(command) + 1), rival));
     }
   }
-  // Simply sending both requests concurrently must be repeated many times on real processes, so it goes last and is skipped if a forced
-  // interleaving finds the race.
+  // Simply sending both requests concurrently must be repeated many times on real processes, so it goes last and is
+  // skipped if a forced interleaving finds the race.
   return profiler.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
 }
 
-/** Chooses after how many written rows to pause a multi-row statement. This exposes deadlocks between requests that lock the same rows in different orders. */
+/**
+ * Chooses after how many written rows to pause a multi-row statement. This exposes deadlocks between requests that lock
+ * the same rows in different orders.
+ */
 function listRowCountsToPauseAt(command: Command, own: ActionProfile, rival: ActionProfile): number[] {
   const { writes, rowCount } = command;
   if (!writesRows(command) || !shareAnyResource(writes, rival.commands.flatMap(listLockedData))) return [];
-  // Estimate how many rows the statement writes. PostgreSQL's row count omits functions, triggers and WITH clauses, so fall back to the whole request's total.
+  // Estimate how many rows the statement writes. PostgreSQL's row count omits functions, triggers and WITH clauses, so
+  // fall back to the whole request's total.
   const rows = writes.length === 1 && rowCount !== undefined ? rowCount : Math.max(rowCount ?? 0, own.changedRowCount);
   const candidates = own === rival ? [1] : [1, 2, Math.ceil(rows / 2), rows - 1];
   return [...new Set(candidates)].filter((afterRows) => afterRows > 0 && afterRows < rows);
@@ -120,8 +142,8 @@ export const canPauseBeforeCommit = (command: Command): boolean =>
   command.autocommit === "pausable" && writesRows(command);
 
 /**
- * Lists schedules that pause the first request before its statement, until the second request is about to commit. Pausing the first at its own
- * commit would keep its row locks, and block the second too early.
+ * Lists schedules that pause the first request before its statement, until the second request is about to commit.
+ * Pausing the first at its own commit would keep its row locks, and block the second too early.
  * @param sent the first request's commands, up to the paused one
  */
 function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: ActionProfile): SearchTask[] {
@@ -136,7 +158,10 @@ function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: Acti
   });
 }
 
-/** Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that no lock's TTL runs out. */
+/**
+ * Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that
+ * no lock's TTL runs out.
+ */
 function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {
   const neededMs = Math.max(
     DEFAULT_REQUEST_PAUSE_MS,
@@ -166,7 +191,8 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
       .filter(({ isInTransaction }) => !(isRealKill && isInTransaction))
       .map(({ at }) => play(isRealKill ? "kills" : "faults", "retried", [{ ...variant, at }]));
   });
-  // Test 503 responses from external hosts whenever connection resets are enabled, because both are failures in which the call has no effect.
+  // Test 503 responses from external hosts whenever connection resets are enabled, because both are failures in which
+  // the call has no effect.
   const refused = play("faults", "refused");
   const hosts = allowed.includes("reset") ? outline.hosts : [];
   return [
@@ -177,7 +203,10 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
   ];
 }
 
-/** Extends a race that pauses the first request: each new test case also pauses the second request, at a command that it sent during that pause. */
+/**
+ * Extends a race that pauses the first request: each new test case also pauses the second request, at a command that it
+ * sent during that pause.
+ */
 export function listTwoPauseSchedules(task: SearchTask, commands: readonly SeenCommand[]): SearchTask[] {
   const { profiler, trial, faults, phase } = task;
   const [first] = faults;

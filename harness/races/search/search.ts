@@ -1,4 +1,5 @@
-// Searches a scenario for bugs, in real or virtual time: measures each action alone, then tests races and faults in order of priority.
+// Searches a scenario for bugs, in real or virtual time: measures each action alone, then tests races and faults in
+// order of priority.
 
 import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
@@ -43,9 +44,15 @@ import { listRaceAndFaultTests, listTwoPauseSchedules, type SearchTask, sortTask
 const REQUIRED_TESTS_LABEL = "each pause and each fault";
 /** The default CPU time limit for trying each pause and each fault once in virtual time. `--time` overrides it. */
 const REQUIRED_TESTS_CPU_LIMIT_MS = 300_000;
-/** How many optional test cases each scenario gets on real processes, after the required ones. This is a count, not a time, so that a busy machine tests the same cases. */
+/**
+ * How many optional test cases each scenario gets on real processes, after the required ones. This is a count, not a
+ * time, so that a busy machine tests the same cases.
+ */
 const MAX_OPTIONAL_TESTS_PER_SCENARIO = 50;
-/** If identical sequential runs start to give different results, the service is restarted to clear its memory, at most this many times per action or pair. */
+/**
+ * If identical sequential runs start to give different results, the service is restarted to clear its memory, at most
+ * this many times per action or pair.
+ */
 const MAX_SERVICE_RESTARTS = 3;
 const MIN_RUNS_FOR_TIME_ESTIMATE = 10;
 
@@ -68,14 +75,20 @@ export class ScenarioSearch {
   private readonly errors = new Map<Profiler, string>();
   private readonly restarts = new Map<string, number>();
   private readonly toleratedTargets = new Set<string>();
-  /** The pairs of actions whose race has crashed the service. They are not raced again, because each crash costs a restart. */
+  /**
+   * The pairs of actions whose race has crashed the service. They are not raced again, because each crash costs a
+   * restart.
+   */
   private readonly crashed = new Set<string>();
   /** The test cases that have not run yet: those that a pass requires (`firstPass`), and optional ones (`further`). */
   private readonly pending = { firstPass: new Set<SearchTask>(), further: new Set<SearchTask>() };
   private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
   private profilingMs = 0;
-  /** The time spent on schedules. It excludes one-off work such as starting the service, which would inflate the estimated duration. */
+  /**
+   * The time spent on schedules. It excludes one-off work such as starting the service, which would inflate the
+   * estimated duration.
+   */
   private schedulesMs = 0;
   private isEnded = false;
   private crash: ConfirmedViolation | undefined;
@@ -94,7 +107,8 @@ export class ScenarioSearch {
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
-    // On real processes, a scenario whose setup sends requests needs its own instance of the service, because that setup changes the data.
+    // On real processes, a scenario whose setup sends requests needs its own instance of the service, because that
+    // setup changes the data.
     const needsOwn = ({ recorded, sharesStart, isJob }: ScenarioOutline) =>
       this.runner.warm && !recorded && !sharesStart && !isJob;
     const groups = Map.groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
@@ -122,7 +136,8 @@ export class ScenarioSearch {
     const { pending, coverage, tally, options, runner } = this;
     const profilers: Profiler[] = [];
     const listed: SearchTask[] = [];
-    // With `--tests` there are many requests, so test each one's likeliest races right after measuring it. A sharded run cannot, as it splits the complete list.
+    // With `--tests` there are many requests, so test each one's likeliest races right after measuring it. A sharded
+    // run cannot, as it splits the complete list.
     const startsEarly = outlines[0]?.recorded !== undefined && !options.shard;
     const ordered = startsEarly ? sortByRaceLikelihood(outlines) : outlines;
     let waiting: SearchTask[] = [];
@@ -135,7 +150,8 @@ export class ScenarioSearch {
       listed.push(...own);
       if (!startsEarly) continue;
       this.plan(own);
-      // Confirming a race needs a sequential run from an earlier second, to detect timestamps. Instead of sleeping for that second, measure the next route.
+      // Confirming a race needs a sequential run from an earlier second, to detect timestamps. Instead of sleeping for
+      // that second, measure the next route.
       const likely = own.filter(isLikelyRace);
       await precomputeSequentialRuns(likely.filter((task) => !this.isRedundant(task)));
       await this.playAll(waiting, () => this.isBudgetSpent());
@@ -151,7 +167,8 @@ export class ScenarioSearch {
       await this.playWithRepairWaitsLast(tasks);
     await this.playAll(tasks, () => this.isBudgetSpent());
     if (pending.firstPass.size > 0) return;
-    // Report actions that never succeeded. Skip this in a sharded run, where an action may succeed only in a race that another machine tests.
+    // Report actions that never succeeded. Skip this in a sharded run, where an action may succeed only in a race that
+    // another machine tests.
     for (const profiler of profilers)
       if (!profiler.outline.isJobPair && (!options.shard || profiler.profiles.size === 1))
         coverage.checkAnswers(profiler);
@@ -164,7 +181,10 @@ export class ScenarioSearch {
     await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
   }
 
-  /** Runs the test cases and removes them from `tasks`. Stops early if the time limit would leave no room for the postponed waits for data repairs. */
+  /**
+   * Runs the test cases and removes them from `tasks`. Stops early if the time limit would leave no room for the
+   * postponed waits for data repairs.
+   */
   private async playWithRepairWaitsLast(tasks: SearchTask[]): Promise<void> {
     const { repairWaits } = this;
     const isTimeShort = () => this.isBudgetSpent(2 * repairWaits.fullMs);
@@ -270,7 +290,10 @@ export class ScenarioSearch {
     );
   }
 
-  /** Checks a run's result. If identical sequential runs disagree, restarts the service to clear its in-memory state, and runs the test case again. */
+  /**
+   * Checks a run's result. If identical sequential runs disagree, restarts the service to clear its in-memory state,
+   * and runs the test case again.
+   */
   private async judgeWithRestarts(task: SearchTask, run: Run | undefined): Promise<void> {
     try {
       await this.recordResult(task, await runAndCheckSchedule(task.profiler, task, undefined, run));
@@ -291,7 +314,8 @@ export class ScenarioSearch {
     const { profiler, trial, faults } = task;
     const { run, ruling } = judged;
     const isRefused = run.outcome?.answers.some(({ status }) => status === 429);
-    // A 429 or a skipped command may mean that an in-memory rate limiter or cache made this run pass trivially. Another sequential run would reveal that.
+    // A 429 or a skipped command may mean that an in-memory rate limiter or cache made this run pass trivially. Another
+    // sequential run would reveal that.
     if (this.runner.warm && (isRefused || (faults.length > 0 && run.struck.length === 0)))
       for (const action of new Set(trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
@@ -343,7 +367,8 @@ export class ScenarioSearch {
     } else if (await this.findings.addViolation(task.profiler, judged, violation, tally.schedules, repairWaitMs)) {
       if (task.profiler.outline.isJobPair) this.jobs.pairs.noteFinding(task, judged);
       options.onConfirmed?.(this.findings.confirmed);
-      // Stop at the first bug, unless asked to continue. A simulated crash or busy loop always ends the search, because most later runs would hit it too.
+      // Stop at the first bug, unless asked to continue. A simulated crash or busy loop always ends the search, because
+      // most later runs would hit it too.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
     }
   }
@@ -435,7 +460,8 @@ export class ScenarioSearch {
     const otherShards = options.shard
       ? [`all but shard ${formatShard(options.shard)} of the search (combine the shards with harness merge)`]
       : [];
-    // Hash the search's inputs, so that only matching shards are merged. Omit request order and priority, because parallel tests vary them between machines.
+    // Hash the search's inputs, so that only matching shards are merged. Omit request order and priority, because
+    // parallel tests vary them between machines.
     const fingerprint = createHash("sha256")
       .update(
         JSON.stringify([this.runner.subject, this.faults], (name, value) =>

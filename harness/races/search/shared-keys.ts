@@ -1,4 +1,5 @@
-// Decides whether a second, different job was taken for a repeat of the first, because the two share an idempotency key or a marker.
+// Decides whether a second, different job was taken for a repeat of the first, because the two share an idempotency key
+// or a marker.
 import type { Outcome } from "../../service/data/outcome.ts";
 import { findDifferences } from "../judge/compare.ts";
 import type { RunVerdict } from "../judge/judge.ts";
@@ -23,8 +24,8 @@ export function findSharedMarker({ outline, profiles }: Profiler): string | unde
 }
 
 /**
- * Compares the run of both jobs with each job's run alone. A second job may rightly do nothing, as when the stock has run out. So its
- * missing effect counts only if a provider knew its key, or both jobs store the same marker.
+ * Compares the run of both jobs with each job's run alone. A second job may rightly do nothing, as when the stock has
+ * run out. So its missing effect counts only if a provider knew its key, or both jobs store the same marker.
  */
 export async function judgeConsecutiveJobs(profiler: Profiler, seen: Outcome): Promise<RunVerdict> {
   const { outline, profiles, rules } = profiler;

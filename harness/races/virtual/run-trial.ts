@@ -1,4 +1,5 @@
-// Runs one test case in a simulation: starts the service, runs the scenario's setup, sends the requests, and stores the outcome for the caller to check.
+// Runs one test case in a simulation: starts the service, runs the scenario's setup, sends the requests, and stores the
+// outcome for the caller to check.
 import { type AddressInfo, createServer } from "node:net";
 import { dirname } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";

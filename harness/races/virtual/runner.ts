@@ -15,7 +15,10 @@ import type { Run, ScenarioRunner, ScenariosUnderTest, ScheduleRunOptions } from
 
 export interface SimulatedRunSettings extends TestRunSettings {
   variant?: number | undefined;
-  /** Whether this run must install the triggers that log row changes. `replay --real` needs that, because its PostgreSQL starts without them. */
+  /**
+   * Whether this run must install the triggers that log row changes. `replay --real` needs that, because its PostgreSQL
+   * starts without them.
+   */
   beginsJournal?: boolean | undefined;
 }
 
@@ -31,15 +34,24 @@ export interface VirtualRunnerOptions {
   show?(order: ScheduleRunRequest): Promise<VirtualRun>;
 }
 
-/** The simulated start times of repeated sequential runs. They differ in every date field, to reveal stored timestamps, and no run crosses midnight. */
+/**
+ * The simulated start times of repeated sequential runs. They differ in every date field, to reveal stored timestamps,
+ * and no run crosses midnight.
+ */
 const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
   Date.parse,
 );
-/** A search uses more CPU cores only after it has run this long, because each extra process must first load the service and start a PostgreSQL. */
+/**
+ * A search uses more CPU cores only after it has run this long, because each extra process must first load the service
+ * and start a PostgreSQL.
+ */
 const PARALLELIZE_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {
-  /** The number of test cases in flight. This is independent of the core count, so that every machine runs the same test cases. */
+  /**
+   * The number of test cases in flight. This is independent of the core count, so that every machine runs the same test
+   * cases.
+   */
   readonly concurrency = 8;
   readonly subject: ScenariosUnderTest;
   readonly leftOut: readonly string[];

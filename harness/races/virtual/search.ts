@@ -23,12 +23,18 @@ export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchSce
 
 export interface VirtualReplay extends Pick<ReplayResult, "judgeOther"> {
   run: VirtualRun;
-  /** The measured timings and settings needed to repeat this run, in virtual time (`hints`) or on real processes (`realHints`). */
+  /**
+   * The measured timings and settings needed to repeat this run, in virtual time (`hints`) or on real processes
+   * (`realHints`).
+   */
   hints?: unknown;
   realHints?: unknown;
 }
 
-/** Replays a stored failure in a simulation, and passes the result to `use`. `first` is an earlier run, which supplies the list of scenarios. */
+/**
+ * Replays a stored failure in a simulation, and passes the result to `use`. `first` is an earlier run, which supplies
+ * the list of scenarios.
+ */
 export async function replayInVirtualTime<Result>(
   simulation: SimulationRef,
   schedule: FaultSchedule,

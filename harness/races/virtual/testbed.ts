@@ -27,16 +27,31 @@ import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import { fetchFrom } from "../../simulation/scene/sim.ts";
 
-/** The fake host name for Holdfast's own PostgreSQL queries in a simulation, which keeps them out of the report's timeline. */
-/** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
+/**
+ * The fake host name for Holdfast's own PostgreSQL queries in a simulation, which keeps them out of the report's
+ * timeline.
+ */
+/**
+ * The service counts as idle after this long without a command. That exceeds the usual polling interval of queue
+ * workers.
+ */
 const ASSUME_IDLE_AFTER_MS = 6_000;
-/** Extra time when waiting for a request's background work, because simulated network delays make it vary from the measured duration. */
+/**
+ * Extra time when waiting for a request's background work, because simulated network delays make it vary from the
+ * measured duration.
+ */
 const NETWORK_JITTER_MARGIN_MS = 50;
-/** The idle service is observed for two periods of this length. Each is longer than a test run, so any periodic timer that can affect a test shows up in both. */
+/**
+ * The idle service is observed for two periods of this length. Each is longer than a test run, so any periodic timer
+ * that can affect a test shows up in both.
+ */
 const IDLE_OBSERVATION_MS = 130_000;
 /** A request without a response after this long is assumed to be waiting for a lock. */
 const ASSUME_BLOCKED_AFTER_MS = 1_000;
-/** How long to wait for a leaked lock to expire: an hour, or more than a day if the service sends few commands meanwhile. */
+/**
+ * How long to wait for a leaked lock to expire: an hour, or more than a day if the service sends few commands
+ * meanwhile.
+ */
 const LOCK_EXPIRY_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
 
 /** Runs the user's service in a simulation with virtual time. Each test case gets a new instance. */
@@ -77,7 +92,10 @@ export class VirtualTestbed implements Testbed {
 
   readonly awaitSetup = (): Promise<void> => this.sim.sleep(ASSUME_IDLE_AFTER_MS);
 
-  /** Prepares for a test case. `variant` is its repeat number, which changes the generated ids and the process that gets the first request. */
+  /**
+   * Prepares for a test case. `variant` is its repeat number, which changes the generated ids and the process that gets
+   * the first request.
+   */
   async beginTrial(variant: number): Promise<void> {
     if (variant > 0) await this.withDatabase((client) => advanceSequences(client, 7 * variant));
     this.turn = variant;
@@ -112,7 +130,8 @@ export class VirtualTestbed implements Testbed {
       answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + NETWORK_JITTER_MARGIN_MS)));
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
-      // This pause takes effect inside PostgreSQL, just before the commit, so let the statement arrive there before starting the second request.
+      // This pause takes effect inside PostgreSQL, just before the commit, so let the statement arrive there before
+      // starting the second request.
       if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_FAULT_MS / 2);
       const startSecond = () => {
         answers.push(second.start());
@@ -125,7 +144,10 @@ export class VirtualTestbed implements Testbed {
     return await Promise.all(answers);
   }
 
-  /** Blocks a multi-row statement inside PostgreSQL, partway through its rows. If it writes too few rows to block, the pause is not counted as injected. */
+  /**
+   * Blocks a multi-row statement inside PostgreSQL, partway through its rows. If it writes too few rows to block, the
+   * pause is not counted as injected.
+   */
   private async pauseBetweenRows(ms: number, onPaused: () => void): Promise<void> {
     await this.withDatabase(async (client) => {
       await beginRowPause(client);
@@ -141,7 +163,10 @@ export class VirtualTestbed implements Testbed {
     await Promise.race([request, this.sim.sleep(ASSUME_BLOCKED_AFTER_MS)]);
   }
 
-  /** Waits for a request's background work: briefly by default, so that short TTLs survive until the next request, but much longer if a timer picks up the work. */
+  /**
+   * Waits for a request's background work: briefly by default, so that short TTLs survive until the next request, but
+   * much longer if a timer picks up the work.
+   */
   waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const mayAwaitTimer =
       backgroundMs > NETWORK_JITTER_MARGIN_MS &&
@@ -173,7 +198,8 @@ export class VirtualTestbed implements Testbed {
   }
 
   async *waitForLockExpiry(): AsyncIterable<number> {
-    // Do not wait for locks to expire when this simulation drives real processes (`replay --real`), because that would take hours.
+    // Do not wait for locks to expire when this simulation drives real processes (`replay --real`), because that would
+    // take hours.
     if (this.scene.steering) return;
     const { firstMs, leastMs, maxMs, mostCommands } = LOCK_EXPIRY_WAITS;
     for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs);) {

@@ -20,7 +20,10 @@ import {
 
 export const SHARDS = 3;
 
-/** Disables automatic failover, so that a run has only the failovers in its plan. A failed node makes only its own slots unavailable. */
+/**
+ * Disables automatic failover, so that a run has only the failovers in its plan. A failed node makes only its own slots
+ * unavailable.
+ */
 const CLUSTER_CONFIG = {
   "cluster-enabled": "yes",
   "cluster-replica-no-failover": "yes",
@@ -38,8 +41,9 @@ interface Member extends RedisNodeHandle {
 }
 
 /**
- * Starts a Redis Cluster, with `node:1` to `node:3` as primaries and `node:4` to `node:6` as their replicas. Each node announces its
- * proxy address, so that redirections and replication go through the fault proxy. The cluster bus bypasses the proxy.
+ * Starts a Redis Cluster, with `node:1` to `node:3` as primaries and `node:4` to `node:6` as their replicas. Each node
+ * announces its proxy address, so that redirections and replication go through the fault proxy. The cluster bus
+ * bypasses the proxy.
  */
 export async function startCluster(context: TopologyContext): Promise<RunningTopology> {
   const members = await startMembers(context);
@@ -121,8 +125,8 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
 }
 
 /**
- * Waits until every node knows all others and their slots. It repeats CLUSTER MEET, because a node accepts slots only from known
- * nodes, and gossip would take seconds to resend them.
+ * Waits until every node knows all others and their slots. It repeats CLUSTER MEET, because a node accepts slots only
+ * from known nodes, and gossip would take seconds to resend them.
  */
 async function introduce(members: readonly Member[]): Promise<void> {
   await until("The cluster nodes have not discovered each other", async () => {
@@ -150,7 +154,10 @@ async function promote(replica: Member, members: readonly Member[]): Promise<voi
 /** Whether a node owns slots, according to `observer`. */
 const isOwner = async ({ id }: Member, observer: Member): Promise<boolean> => (await viewOf(observer)).get(id) === true;
 
-/** Maps each node id that a member knows to whether that node owns slots. CLUSTER NODES lists slots after its eighth field. */
+/**
+ * Maps each node id that a member knows to whether that node owns slots. CLUSTER NODES lists slots after its eighth
+ * field.
+ */
 async function viewOf({ admin }: Member): Promise<Map<string, boolean>> {
   const lines = String(await admin.call("CLUSTER", "NODES")).split("\n");
   return new Map(lines.map((line) => line.trim().split(" ")).map((fields) => [fields[0]!, fields.length > 8]));

@@ -12,7 +12,10 @@ import type { RunningTopology } from "./topology.ts";
 const UNKNOWN_VERSION = "unknown";
 const CONNECT_TIMEOUT_MS = 5_000;
 
-/** A Redis command that the run needs, with harmless arguments. It is sent in advance, to check that the user's server allows it. */
+/**
+ * A Redis command that the run needs, with harmless arguments. It is sent in advance, to check that the user's server
+ * allows it.
+ */
 export interface NeededCommand {
   /** The option that requires the command, such as `--trace on`. */
   by: string;
@@ -101,7 +104,10 @@ function refuseRepeated(addresses: readonly RedisNodeAddress[]): void {
   });
 }
 
-/** Logs in, and checks that the server is usable. Resolves with its version, or with UNKNOWN_VERSION if INFO is not allowed. */
+/**
+ * Logs in, and checks that the server is usable. Resolves with its version, or with UNKNOWN_VERSION if INFO is not
+ * allowed.
+ */
 async function inspect(address: RedisNodeAddress, timeoutMs: number): Promise<string> {
   const unusable = (why: string) =>
     new UnavailableError(

@@ -21,8 +21,8 @@ export const QUORUM = 2;
 const AGREE_TIMEOUT_MS = 30_000;
 
 /**
- * Short Sentinel timeouts, so that a failover takes seconds. A server counts as down after 1 s, and a failed attempt is retried after
- * 6 s.
+ * Short Sentinel timeouts, so that a failover takes seconds. A server counts as down after 1 s, and a failed attempt is
+ * retried after 6 s.
  */
 export const SETTINGS = {
   "down-after-milliseconds": "1000",
@@ -148,7 +148,10 @@ async function watchFailovers(
   };
 }
 
-/** The event after which the leading sentinel gives clients the new primary's address. `+switch-master` may follow seconds later. */
+/**
+ * The event after which the leading sentinel gives clients the new primary's address. `+switch-master` may follow
+ * seconds later.
+ */
 const PROMOTED = "+promoted-slave";
 /** The event that each sentinel publishes once it has learned of a failover. */
 const SWITCHED = "+switch-master";
@@ -166,7 +169,9 @@ function promotedIn(channel: string, message: string): { ip: string; port: strin
   return { ip, port };
 }
 
-/** Waits until every sentinel knows the primary, all replicas and all other sentinels, and sees none of them as down. */
+/**
+ * Waits until every sentinel knows the primary, all replicas and all other sentinels, and sees none of them as down.
+ */
 async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly RedisNodeHandle[]): Promise<void> {
   const deadline = performance.now() + AGREE_TIMEOUT_MS;
   for (const sentinel of sentinels) {

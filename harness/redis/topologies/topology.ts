@@ -56,7 +56,8 @@ export interface RunningTopology {
   /** Set only for Redis Cluster. A lock treats the cluster as one server, so `clientNodes` has only its first node. */
   readonly cluster?: ClusterGroup;
   /**
-   * Deletes all keys and scripts, restarts servers that are down, and gives every server the role that it had at the start.
+   * Deletes all keys and scripts, restarts servers that are down, and gives every server the role that it had at the
+   * start.
    */
   reset(): Promise<void>;
   /** Resolves with the first server that ended by itself, or was killed from outside of the run. */

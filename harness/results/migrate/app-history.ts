@@ -1,4 +1,5 @@
-// Converts event logs that were stored before version 0.3 to the current format, so that other modules need not know the old one.
+// Converts event logs that were stored before version 0.3 to the current format, so that other modules need not know
+// the old one.
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
@@ -31,7 +32,10 @@ export function readEvents(stored: readonly HistoryEvent[], faults: readonly Fau
   return added.length === 0 ? events : [...added, ...events].sort((a, b) => a.atNs - b.atNs);
 }
 
-/** Converts an event to its current name. Older histories ended a stuck round with `gave-up`, and stored warnings as round events. */
+/**
+ * Converts an event to its current name. Older histories ended a stuck round with `gave-up`, and stored warnings as
+ * round events.
+ */
 function upgradeLegacyEvent(event: HistoryEvent): HistoryEvent {
   if (event.op !== "round") return event;
   if (event.outcome === "warning") return { ...event, op: "worker" };
@@ -46,7 +50,10 @@ function synthesizeBatchStartEvent(events: readonly AppEvent[]): AppEvent[] {
   return [{ atNs, round, arm, worker: 0, op: "arrive", phase: "invoke", detail: {} }];
 }
 
-/** Generates the events that logs before version 0.3 lack: one trial per fault, and one recovery check per `stuck` or `retried` event. */
+/**
+ * Generates the events that logs before version 0.3 lack: one trial per fault, and one recovery check per `stuck` or
+ * `retried` event.
+ */
 function synthesizeTrialEvents(
   stored: readonly HistoryEvent[],
   events: readonly AppEvent[],

@@ -52,7 +52,10 @@ export function legacyFindingText(finding: FindingTextLookup): Partial<FindingCl
   return check === "ownership" && showsTheft ? undefined : OLDER[findingTag(finding)];
 }
 
-/** The titles of finding classes that occur only in results from earlier versions. Those results contain their own fix text. */
+/**
+ * The titles of finding classes that occur only in results from earlier versions. Those results contain their own fix
+ * text.
+ */
 const APP_TITLES: Readonly<Record<string, string>> = {
   "taken back at a start": "A restarted worker requeued jobs that other workers were running",
   "taken back too early": "A job was requeued while a worker was still running it",

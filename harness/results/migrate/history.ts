@@ -11,7 +11,8 @@ export async function readHistoryOfAnyVersion(folder: string): Promise<StoredHis
 }
 
 /**
- * Fills in `effects`, such as "the worker is stopped", on the fault events of a history from a release that did not record them.
+ * Fills in `effects`, such as "the worker is stopped", on the fault events of a history from a release that did not
+ * record them.
  * @throws UsageError for a fault that this version does not know, because the run cannot be checked without its effects
  */
 function addMissingEffects(events: readonly HistoryEvent[], folder: string): void {

@@ -1,4 +1,5 @@
-// Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one format.
+// Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one
+// format.
 
 import type { Limit, Property } from "../../verdict/property.ts";
 import { warning } from "../../verdict/warnings.ts";

@@ -1,11 +1,13 @@
-// Gives a stored result of any release today's shape. This folder is the only place that knows what earlier releases stored, apart
-// from the replay of their plans and counterexamples. A migration adds fields or renames faults, and never changes a
-// verdict.
+// Gives a stored result of any release today's shape. This folder is the only place that knows what earlier releases
+// stored, apart from the replay of their plans and counterexamples. A migration adds fields or renames faults, and
+// never changes a verdict.
 //
 // What a release did not measure cannot be added, so those fields stay optional:
-//   since 0.4   causes of duplicates, the backlog, the time to a grant, release latencies; throughput counts only jobs of the load
+//   since 0.4   causes of duplicates, the backlog, the time to a grant, release latencies;
+//               throughput counts only jobs of the load
 //   since 0.5   reference round trips, throughput by time slice
-//   since 0.6   the latency benchmark, machine usage, suspicions; workers are warmed up before their peak throughput is measured
+//   since 0.6   the latency benchmark, machine usage, suspicions;
+//               workers are warmed up before their peak throughput is measured
 //   since 0.7   failed calls, machine stalls, the commands of a lock; acquire latency counts only successful calls
 //   since 0.8   processor time, the causes of each violation, BullMQ's settings
 //   since 0.9   the best-case cost, the list of tests, the search's defects

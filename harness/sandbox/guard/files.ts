@@ -1,4 +1,5 @@
-// Refuses changes to the user's files. It covers `node:fs` and `node:sqlite`; `processes.ts` refuses the code that could bypass it.
+// Refuses changes to the user's files. It covers `node:fs` and `node:sqlite`; `processes.ts` refuses the code that
+// could bypass it.
 import fs from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";

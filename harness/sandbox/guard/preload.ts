@@ -1,5 +1,6 @@
-// The guard. It is bundled into one CommonJS file, which every Node process of a sandbox preloads from the sandbox's folder.
-// Without namespaces, it enforces the sandbox. With them, it only records what they refuse, so that a message can name it.
+// The guard. It is bundled into one CommonJS file, which every Node process of a sandbox preloads from the sandbox's
+// folder. Without namespaces, it enforces the sandbox. With them, it only records what they refuse, so that a message
+// can name it.
 import { readFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
-// Passes the guard on to child processes and threads. Without namespaces, it also refuses the code that the guard cannot cover.
+// Passes the guard on to child processes and threads. Without namespaces, it also refuses the code that the guard
+// cannot cover.
 
 import { ChildProcess } from "node:child_process";
 import { join } from "node:path";
@@ -115,7 +116,9 @@ function noteProcess(pid: number | undefined, settings: SandboxSettings): void {
     tryOr(() => realFs.writeFileSync(fileOfProcess(pid, settings), ""), undefined);
 }
 
-/** Hides all but the run's processes. A program that finds its pid file would otherwise stop the user's running copy. */
+/**
+ * Hides all but the run's processes. A program that finds its pid file would otherwise stop the user's running copy.
+ */
 function guardSignals(settings: SandboxSettings): void {
   noteProcess(process.pid, settings);
   const { kill } = process;

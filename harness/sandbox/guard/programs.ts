@@ -35,7 +35,9 @@ const PREFIX = /^(\w+=.*|exec|env)$/s;
 const DROPS_GUARD = /^NODE_OPTIONS=(?!.*\$NODE_OPTIONS)/s;
 const SCRIPT_START_BYTES = 16_384;
 
-/** The first program of a command that could reach servers or files behind the guard's back. Undefined if there is none. */
+/**
+ * The first program of a command that could reach servers or files behind the guard's back. Undefined if there is none.
+ */
 export function findUnguardedProgram(
   command: readonly string[],
   place: CommandPlace,
@@ -55,7 +57,8 @@ export function findUnguardedProgram(
   if (SHELL.test(name) && args[0] === "-c")
     return findInShellLine(args.at(args[1] === "--" ? 2 : 1) ?? "", place, rules);
   const found = locate(file, place);
-  // A missing program fails with its usual error. In a shell or after `env`, the word may mean something else, such as `source`.
+  // A missing program fails with its usual error. In a shell or after `env`, the word may mean something else, such as
+  // `source`.
   if (found === undefined) return place.isShell || start > 0 ? name : undefined;
   const script = readStart(found);
   if (NODE_SCRIPTS.some((pattern) => pattern.test(script)) || script === SENDMAIL_SCRIPT) return undefined;

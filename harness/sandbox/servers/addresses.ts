@@ -13,7 +13,10 @@ export interface TestServerAddress {
   /** The value for variables that list several servers. Default: `host:port`. */
   nodes?: string;
   sentinels?: string;
-  /** Whether a redirected Redis URL keeps its original database number. If true, `url` must not include a database number. */
+  /**
+   * Whether a redirected Redis URL keeps its original database number. If true, `url` must not include a database
+   * number.
+   */
   keepsDatabase?: boolean;
 }
 
@@ -26,7 +29,10 @@ export interface ServerAddressVariable {
   scheme?: string | undefined;
   /** The `host:port` pairs in the value, normalized by `normalizeHostPort`. */
   endpoints: string[];
-  /** Returns the variables that redirect this address to a test server. Undefined if the address format cannot be redirected. */
+  /**
+   * Returns the variables that redirect this address to a test server. Undefined if the address format cannot be
+   * redirected.
+   */
   redirect: ((to: TestServerAddress) => Record<string, string>) | undefined;
 }
 
@@ -57,7 +63,10 @@ function readUnsupported(variable: string, value: string): ServerAddressVariable
   return { variable, kind: isRedis ? "redis" : "postgres", isUrl: false, endpoints: [], redirect: undefined };
 }
 
-/** Parses a libpq connection string such as `host=db.example dbname=shop`. It is redirected with a URL, which libpq also accepts. */
+/**
+ * Parses a libpq connection string such as `host=db.example dbname=shop`. It is redirected with a URL, which libpq also
+ * accepts.
+ */
 function readKeywords(variable: string, value: string): ServerAddressVariable | undefined {
   if (!/^\w+=/.test(value) || !/(^| )dbname=/.test(value)) return undefined;
   const read = (keyword: string) => new RegExp(`(?:^| )${keyword}=(\\S+)`).exec(value)?.[1];
@@ -84,7 +93,10 @@ function readServerList(variable: string, value: string): ServerAddressVariable 
   };
 }
 
-/** Matches the part of a URL after its scheme. The capture groups are the login, the host with its port, the path, and the query. */
+/**
+ * Matches the part of a URL after its scheme. The capture groups are the login, the host with its port, the path, and
+ * the query.
+ */
 const AFTER_SCHEME = String.raw`:\/\/(?:([^\s"/]*)@)?([^\s"',;/?]*)(\/[^\s"',;?]*)?(\?[^\s"',;]*)?`;
 const URLS = {
   postgres: new RegExp(String.raw`\b((?:jdbc:)?(?:postgres(?:ql)?(?:\+\w+)?|postgis|pgsql))${AFTER_SCHEME}`, "gi"),
@@ -125,8 +137,8 @@ function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: TestS
 }
 
 /**
- * Rewrites a PostgreSQL URL. Keeps the user and database, which the setup may create, but drops the query, which can set a host or
- * require TLS.
+ * Rewrites a PostgreSQL URL. Keeps the user and database, which the setup may create, but drops the query, which can
+ * set a host or require TLS.
  */
 function makePostgresUrl(
   scheme: string,
@@ -150,7 +162,10 @@ const KIND_BY_PORT: Readonly<Record<string, ServerKind | "other">> = {
   27017: "other",
 };
 
-/** Parses an address split across variables such as `DB_HOST`, `DB_PORT` and `DB_PASSWORD`. A port without a host means localhost. */
+/**
+ * Parses an address split across variables such as `DB_HOST`, `DB_PORT` and `DB_PASSWORD`. A port without a host means
+ * localhost.
+ */
 function readHostAndPort(variable: string, variables: EnvVariables): ServerAddressVariable | undefined {
   const [, prefix, part] = /^(\w+?)(HOST|HOSTNAME|HOSTADDR|SERVER|PORT)$/.exec(variable) ?? [];
   if (prefix === undefined || (part === "PORT" && variables[`${prefix}HOST`])) return undefined;

@@ -1,7 +1,9 @@
 // Keeps tested programs away from the real servers named in the user's environment and `.env` files:
 //
-// 1. Each address variable is overridden to point to a test server. Loaders such as dotenv do not change variables that are set.
-// 2. With `--network host`, the run is rejected if an address cannot be redirected, or if a command would overwrite the variables from a file.
+// 1. Each address variable is overridden to point to a test server. Loaders such as dotenv do not change variables that
+//    are set.
+// 2. With `--network host`, the run is rejected if an address cannot be redirected, or if a command would overwrite the
+//    variables from a file.
 // 3. The sandbox refuses all other addresses, and `watch.ts` then stops the run.
 
 import { statSync } from "node:fs";
@@ -23,7 +25,10 @@ export interface UserServerAddress extends ServerAddressVariable {
   file: EnvFile | undefined;
   /** Where the address was found, for messages: `DIRECT_URL in .env`. */
   label: string;
-  /** False if the variable is overridden or its file is never loaded. Connections to its servers are blocked in either case. */
+  /**
+   * False if the variable is overridden or its file is never loaded. Connections to its servers are blocked in either
+   * case.
+   */
   isInUse: boolean;
 }
 
@@ -42,7 +47,10 @@ export const SERVER_DISPLAY_NAMES = { postgres: "PostgreSQL", redis: "Redis" } a
 
 export const userServerAccessError = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
 
-/** The endpoints and socket files of the Redis and PostgreSQL servers that the options name, and that the programs may therefore use. */
+/**
+ * The endpoints and socket files of the Redis and PostgreSQL servers that the options name, and that the programs may
+ * therefore use.
+ */
 export function listNamedServers({ commands, given = {} }: Pick<Project, "commands" | "given">): string[] {
   const endpoints = findServerAddressVariables({ ...given, commands: commands.join(" ") }).flatMap(
     ({ endpoints }) => endpoints,
@@ -66,7 +74,8 @@ export function findUserServerAddresses(project: Project): UserServerAddress[] {
   return [undefined, ...files].flatMap((file) =>
     findServerAddressVariables(file?.variables ?? environment).map((address): UserServerAddress => {
       const { variable, isUrl, endpoints } = address;
-      // From a file that may not be loaded, redirect only URLs. Setting its other variables could change how the program behaves.
+      // From a file that may not be loaded, redirect only URLs. Setting its other variables could change how the
+      // program behaves.
       const mayBeLoaded = file === undefined || ((file.isLoaded || isUrl) && environment[variable] === undefined);
       return {
         ...address,

@@ -1,5 +1,5 @@
-// Stops a run whose program tries to reach the user's own Redis or PostgreSQL. The sandbox refuses the connection, but the program would
-// retry it for ever, or pass without having used the server under test.
+// Stops a run whose program tries to reach the user's own Redis or PostgreSQL. The sandbox refuses the connection, but
+// the program would retry it for ever, or pass without having used the server under test.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { currentSandbox, SANDBOX_FILES } from "../current.ts";

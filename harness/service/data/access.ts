@@ -1,4 +1,5 @@
-// Determines which tables, Redis keys and external hosts a command reads and writes. Two requests that share none cannot race.
+// Determines which tables, Redis keys and external hosts a command reads and writes. Two requests that share none
+// cannot race.
 import { exists } from "@ioredis/commands";
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { parseSql } from "../../postgres/parser.ts";
@@ -6,7 +7,10 @@ import { findKeys, isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import type { Catalog } from "./outcome.ts";
 
-/** The resources that a command uses, such as `table:orders`, `key:lock:*` or `host:pay.example`. A bare prefix such as `table:` matches all of its type. */
+/**
+ * The resources that a command uses, such as `table:orders`, `key:lock:*` or `host:pay.example`. A bare prefix such as
+ * `table:` matches all of its type.
+ */
 export interface DataAccess {
   reads: string[];
   writes: string[];
@@ -64,7 +68,10 @@ export function listReadThenWrittenKeys(commands: readonly SeenCommand[]): strin
   return [...rewritten];
 }
 
-/** Returns the id under which accesses to a table are tracked, such as `table:orders`. The schema is dropped, because statements may omit it. */
+/**
+ * Returns the id under which accesses to a table are tracked, such as `table:orders`. The schema is dropped, because
+ * statements may omit it.
+ */
 export const toTableId = (name: string): string => ANY_TABLE + name.split(".").at(-1);
 
 function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess {
@@ -87,7 +94,8 @@ function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess 
         const { relname } = inner.relation;
         isOpaque ||= opaque.includes(relname);
         access.writes.push(toTableId(relname));
-        // Count the tables that this table's foreign keys reference as read, because PostgreSQL checks them on every write.
+        // Count the tables that this table's foreign keys reference as read, because PostgreSQL checks them on every
+        // write.
         access.reads.push(...Object.values(tables[relname]?.links ?? {}).map(({ table }) => toTableId(table)));
       }
       visit(inner);
@@ -124,7 +132,10 @@ export const joinAccesses = (accesses: readonly DataAccess[]): DataAccess => ({
 
 export const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
 
-/** Guesses from a command's text which tables and keys it locks. The result only selects interleavings to try, so a wrong guess just costs an extra run. */
+/**
+ * Guesses from a command's text which tables and keys it locks. The result only selects interleavings to try, so a
+ * wrong guess just costs an extra run.
+ */
 export const listLockedData = ({ reads, writes, sql = "" }: DataAccess & Pick<SeenCommand, "sql">): string[] =>
   LOCKING_READ.test(sql) ? [...reads, ...writes] : writes;
 
@@ -134,13 +145,17 @@ export const writesRows = ({ writes }: DataAccess): boolean => shareAnyResource(
 export const writesUnignoredData = ({ writes }: DataAccess, ignoredTables: readonly string[]): boolean =>
   writes.some((subject) => !ignoredTables.some((table) => toTableId(table) === subject));
 
-/** Finds the command that completes a request's work: its last write outside the ignored tables, or the COMMIT of that write. */
+/**
+ * Finds the command that completes a request's work: its last write outside the ignored tables, or the COMMIT of that
+ * write.
+ */
 export function findLastWriteOrCommit<Write extends DataAccess & Pick<SeenCommand, "isInTransaction">>(
   commands: readonly Write[],
   ignoredTables: readonly string[],
 ): Write | undefined {
   const isEffect = (command: Write) => writesUnignoredData(command, ignoredTables);
-  // Search for the COMMIT from the transaction's last write. It need not be the next command, because a Redis write such as an unlock may come between.
+  // Search for the COMMIT from the transaction's last write. It need not be the next command, because a Redis write
+  // such as an unlock may come between.
   const lastInTransaction = commands.findLastIndex((command) => command.isInTransaction && isEffect(command));
   const commit =
     lastInTransaction < 0 ? undefined : commands.slice(lastInTransaction).find(({ writes }) => writes.length === 0);

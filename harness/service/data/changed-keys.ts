@@ -1,4 +1,5 @@
-// Reads the Redis keys that a request changed, in the same format as table rows, so that both can be compared in the same way.
+// Reads the Redis keys that a request changed, in the same format as table rows, so that both can be compared in the
+// same way.
 
 import type { Redis } from "ioredis";
 import { registerDataSecrets } from "../../core/seen-secrets.ts";

@@ -17,7 +17,10 @@ export interface Checkpoint {
   keys: KeyCopies;
   /** The names of the databases, by their OID. */
   databases: ReadonlyMap<number, string>;
-  /** If the service was connected to a database that the user's tests created, that database's OID. Undefined for the main database. */
+  /**
+   * If the service was connected to a database that the user's tests created, that database's OID. Undefined for the
+   * main database.
+   */
   served: number | undefined;
   /** The Redis keys that restoring this checkpoint must not touch, such as worker heartbeats. */
   spared?: readonly string[];
@@ -29,7 +32,10 @@ export interface UnrestoredData {
   databases: string[];
 }
 
-/** Lists the user's databases. Those kept after the tests dropped them are skipped, except for OID $1, because they would slow down every data reset. */
+/**
+ * Lists the user's databases. Those kept after the tests dropped them are skipped, except for OID $1, because they
+ * would slow down every data reset.
+ */
 const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${ADMIN_DATABASE}'
   and (datname !~ '^${TEMPLATE_COPY_PREFIX}' or oid = $1)`;
 
@@ -41,7 +47,10 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
 const LOCK_TTL_EXTENSION_MS = 3_600_000;
 
 export class Databases {
-  /** The database that the user's tests created and the service is now connected to. Undefined while the service uses the main database. */
+  /**
+   * The database that the user's tests created and the service is now connected to. Undefined while the service uses
+   * the main database.
+   */
   served: { oid: number; name: string } | undefined;
   readonly redis: Redis;
   /** The admin connection. Undefined if the run has no PostgreSQL. */
@@ -77,7 +86,10 @@ export class Databases {
     return names;
   }
 
-  /** Lists the user's database names by OID. @param wanted the OID of a database to include even if the tests dropped it and Holdfast kept a copy */
+  /**
+   * Lists the user's database names by OID. @param wanted the OID of a database to include even if the tests dropped it
+   * and Holdfast kept a copy
+   */
   async listDatabases(wanted = 0): Promise<Map<number, string>> {
     const listed = await this.server?.connection.query({ name: "databases", text: LIST_DATABASES, values: [wanted] });
     return new Map(listed?.rows.map(({ oid, datname }) => [oid, datname]));
@@ -89,13 +101,19 @@ export class Databases {
     return tables.map(({ name }) => name);
   }
 
-  /** Routes the service's new PostgreSQL connections to the database with this OID, or to the main database if it is undefined. */
+  /**
+   * Routes the service's new PostgreSQL connections to the database with this OID, or to the main database if it is
+   * undefined.
+   */
   async serve(oid: number | undefined): Promise<void> {
     const name = oid === undefined ? undefined : (await this.listDatabases(oid)).get(oid);
     this.served = name === undefined ? undefined : { oid: oid!, name };
   }
 
-  /** Saves a database that the user's tests are about to drop, so that requests can be replayed on it: renames it, and creates an empty one for them to drop. */
+  /**
+   * Saves a database that the user's tests are about to drop, so that requests can be replayed on it: renames it, and
+   * creates an empty one for them to drop.
+   */
   async preserveBeforeDrop(oid: number, name: string): Promise<void> {
     const { address, connection } = this.server!;
     const [database, keptName] = [this.databases.get(oid), `${TEMPLATE_COPY_PREFIX}${oid}`];
@@ -149,7 +167,10 @@ export class Databases {
     return this.server !== undefined && (await isPausedAtRow(this.server.connection));
   }
 
-  /** Remembers the sessions that wait for a lock before any request is sent, so that they are not mistaken for a blocked request. */
+  /**
+   * Remembers the sessions that wait for a lock before any request is sent, so that they are not mistaken for a blocked
+   * request.
+   */
   async noteStandbySessions(): Promise<void> {
     this.standbyPids = await this.listLockWaiters();
   }
@@ -167,7 +188,10 @@ export class Databases {
     return (await this.server?.connection.query(query))?.rows.map(({ pid }) => pid) ?? [];
   }
 
-  /** Cancels the statements that have been blocked for `afterMs` by an idle transaction. Resolves with the number cancelled. */
+  /**
+   * Cancels the statements that have been blocked for `afterMs` by an idle transaction. Resolves with the number
+   * cancelled.
+   */
   async cancelStuckStatements(afterMs: number): Promise<number> {
     return (await this.server?.connection.query(CANCEL_STUCK_STATEMENTS, [`${afterMs} ms`]))?.rowCount ?? 0;
   }
@@ -184,14 +208,20 @@ export class Databases {
     );
   }
 
-  /** Expires the matching Redis keys that were created with a TTL since the checkpoint, such as locks. Resolves with their longest remaining TTL, or 0. */
+  /**
+   * Expires the matching Redis keys that were created with a TTL since the checkpoint, such as locks. Resolves with
+   * their longest remaining TTL, or 0.
+   */
   async expire(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<number> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, () => 0);
     return Math.max(0, ...leases.map(({ ttlMs }) => ttlMs));
   }
 
-  /** Keeps the matching Redis keys that were created since the checkpoint, such as locks, from expiring. Resolves with a function that restores their TTLs. */
+  /**
+   * Keeps the matching Redis keys that were created since the checkpoint, such as locks, from expiring. Resolves with a
+   * function that restores their TTLs.
+   */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, ({ ttlMs }) => ttlMs + LOCK_TTL_EXTENSION_MS);

@@ -8,8 +8,8 @@ import type { Catalog, Row, Table, Tables } from "./outcome.ts";
 
 type Client = pg.Client | pg.Pool;
 
-// Lists the user's tables as one JSON row. With several rows, the simulator would mistake this for the service inspecting its schema, and
-// reset the data more slowly.
+// Lists the user's tables as one JSON row. With several rows, the simulator would mistake this for the service
+// inspecting its schema, and reset the data more slowly.
 const LIST_TABLES_SQL = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
   ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
   ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
@@ -112,7 +112,10 @@ export async function readChangedRows(client: Client, listed: readonly TableSche
   return tables;
 }
 
-/** Advances every PostgreSQL sequence, so that reruns get different ids. Columns that copy an id then differ too, and are recognized as not comparable. */
+/**
+ * Advances every PostgreSQL sequence, so that reruns get different ids. Columns that copy an id then differ too, and
+ * are recognized as not comparable.
+ */
 export async function advanceSequences(client: Client, count: number): Promise<void> {
   await client.query(ADVANCE_SEQUENCES, [count]);
 }

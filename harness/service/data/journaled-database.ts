@@ -23,7 +23,10 @@ const TERMINATE_WRITERS_SQL = `select pg_terminate_backend(pid) from pg_stat_act
 const LOCK_ERROR_CODES = ["55P03", "40P01"];
 const CONSTRAINT_ERROR_CLASS = "23";
 const MAX_RESTORE_TRIES = 5;
-/** Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other sessions. */
+/**
+ * Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other
+ * sessions.
+ */
 const IDLE_DISCONNECT_MS = 3_000;
 const PG_OPTIONS = "-c lock_timeout=2s -c statement_timeout=0 -c search_path=public";
 
@@ -73,7 +76,10 @@ export class JournaledDatabase {
   private tables: TableSchema[] = [];
   private readonly digests = new Map<number, Digest | null>();
   private readonly raised = new Set<number>();
-  /** The tables that could not be restored to a checkpoint. They stay unusable, because each restore builds on the previous one. */
+  /**
+   * The tables that could not be restored to a checkpoint. They stay unusable, because each restore builds on the
+   * previous one.
+   */
   private readonly unfit = new Set<string>();
 
   constructor(address: pg.ClientConfig) {
@@ -96,7 +102,10 @@ export class JournaledDatabase {
     this.digests.set(number, rows[0].digest);
   }
 
-  /** Restores a checkpoint, and resolves with the tables that still differ from it. A database created later is restored to its earliest state. */
+  /**
+   * Restores a checkpoint, and resolves with the tables that still differ from it. A database created later is restored
+   * to its earliest state.
+   */
   async restore(checkpoint: number): Promise<string[]> {
     const { connection, digests, raised } = this;
     const number = Math.max(checkpoint, digests.keys().next().value!);
@@ -125,7 +134,10 @@ export class JournaledDatabase {
     return (await this.connection.query<JournalRow>({ name: "journal", text: LIST_ROW_CHANGES_SQL })).rows;
   }
 
-  /** Returns a function that checks whether any of these rows has been updated, deleted or locked since this call. All rows must be from one table. */
+  /**
+   * Returns a function that checks whether any of these rows has been updated, deleted or locked since this call. All
+   * rows must be from one table.
+   */
   async watchRows(rows: readonly JournalRow[]): Promise<() => Promise<boolean>> {
     const { table } = rows[0]!;
     // Read each row's xmax, which PostgreSQL changes when the row is locked, updated or deleted.
@@ -160,8 +172,8 @@ export class JournaledDatabase {
   }
 
   /**
-   * Inserts and deletes rows of one table without firing its triggers. An inserted row replaces any row with the same primary key. Resolves with
-   * false if another transaction has locked one of the rows.
+   * Inserts and deletes rows of one table without firing its triggers. An inserted row replaces any row with the same
+   * primary key. Resolves with false if another transaction has locked one of the rows.
    */
   async writeRows(rows: readonly JournalRow[]): Promise<boolean> {
     const values = [rows[0]!.table, ...(["text", "json", "n"] as const).map((name) => rows.map((row) => row[name]))];
@@ -171,7 +183,10 @@ export class JournaledDatabase {
     );
   }
 
-  /** Lists a row as given, and after each commit that changed it since the checkpoint. Empty if the row was deleted or has no primary key. */
+  /**
+   * Lists a row as given, and after each commit that changed it since the checkpoint. Empty if the row was deleted or
+   * has no primary key.
+   */
   async listVersions(row: JournalRow): Promise<RowVersion[]> {
     const { rows: columns } = await this.connection.query(LIST_WRITABLE_COLUMNS_SQL, [row.table]);
     const { rows: entries } = await this.connection.query(LIST_ENTRIES_IN_ORDER_SQL, [row.table]);
@@ -192,7 +207,10 @@ export class JournaledDatabase {
     return primaryKey.length > 0 && versions.at(-1)!.n > 0 ? versions : [];
   }
 
-  /** Gives some columns of a row the values of one of its versions, without firing triggers. Resolves with the new row, or undefined if a constraint forbids it. */
+  /**
+   * Gives some columns of a row the values of one of its versions, without firing triggers. Resolves with the new row,
+   * or undefined if a constraint forbids it.
+   */
   async copyColumns(version: RowVersion, columns: readonly string[]): Promise<JournalRow | undefined> {
     const { table, name, text, primaryKey } = version;
     const assignments = columns.map(pg.escapeIdentifier).map((column) => `${column} = (source.r).${column}`);
@@ -219,7 +237,10 @@ export class JournaledDatabase {
     await this.queryDespiteLocks({ text: prepareRowPause(afterRows) });
   }
 
-  /** Makes writing statements block partway through their rows. Resolves with a function that unblocks them and frees this database's only connection. */
+  /**
+   * Makes writing statements block partway through their rows. Resolves with a function that unblocks them and frees
+   * this database's only connection.
+   */
   async beginRowPause(): Promise<() => Promise<unknown>> {
     const client = await this.connection.connect();
     // A checked-out client has no error listener, and the server may stop if the run is interrupted.

@@ -4,11 +4,17 @@ import { parseJsonLossless } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
 
-/** The rows of a database table, the calls to one external endpoint, or the results of the scenario's `observe` function. */
+/**
+ * The rows of a database table, the calls to one external endpoint, or the results of the scenario's `observe`
+ * function.
+ */
 export interface Table {
   source: "rows" | "calls" | "reads";
   rows: Row[];
-  /** The previous versions of updated and deleted rows. If present, `rows` has only inserted and updated rows instead of the whole table. */
+  /**
+   * The previous versions of updated and deleted rows. If present, `rows` has only inserted and updated rows instead of
+   * the whole table.
+   */
   before?: Row[] | undefined;
   /** The columns that the database fills with a counter or a random value. */
   generated?: readonly string[];
@@ -47,7 +53,10 @@ export interface Outcome {
   clock: { fromMs: number; untilMs: number };
   /** How long this test run took, excluding the service's start-up. */
   tookMs: number;
-  /** The response to one more request after the fault, which checks that the endpoint still works. `waitedMs` is how long locks were given to expire first. */
+  /**
+   * The response to one more request after the fault, which checks that the endpoint still works. `waitedMs` is how
+   * long locks were given to expire first.
+   */
   probe?: { answer: Answer; waitedMs: number } | undefined;
   /** True if a stub injected a fault: an error response, or an early or duplicate callback. */
   hasStubFault?: boolean | undefined;
@@ -57,7 +66,10 @@ export interface Outcome {
   assumedIdempotent?: string[] | undefined;
   /** The endpoints that dropped a call, because they knew its key. */
   deduplicatedCalls?: string[] | undefined;
-  /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
+  /**
+   * When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures
+   * the action alone.
+   */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */
   redelivery?: RedeliveryResult | undefined;
@@ -79,7 +91,10 @@ export interface JobOverlap {
   isSecondTaken: boolean;
   /** Whether a job may still have been waiting when the run ended. */
   mayHaveOpenJob: boolean;
-  /** Whether the pause was in a follow-up job, one began before both jobs had ended, or all came last. Only some modes observe this. */
+  /**
+   * Whether the pause was in a follow-up job, one began before both jobs had ended, or all came last. Only some modes
+   * observe this.
+   */
   followUps?: "paused" | "overlapped" | "last" | undefined;
 }
 
@@ -89,7 +104,10 @@ export interface DequeuedJob {
   sources: string[];
   keys: string[];
   tables: string[];
-  /** The name of the queue library, such as BullMQ. Set only if its documentation says that a job can be delivered twice. */
+  /**
+   * The name of the queue library, such as BullMQ. Set only if its documentation says that a job can be delivered
+   * twice.
+   */
   library: string | undefined;
   /** The role names (`--role`) of the worker processes. */
   groups: string[];
@@ -97,11 +115,16 @@ export interface DequeuedJob {
   waitedMs: number;
   /** When the job last produced a side effect that matches `--effect`, in ms since the run began. */
   lastEffectMs: number;
-  /** How long the workers must be idle for this job to count as finished. Set only for jobs that Holdfast enqueues through `--start` or `--bullmq`. */
+  /**
+   * How long the workers must be idle for this job to count as finished. Set only for jobs that Holdfast enqueues
+   * through `--start` or `--bullmq`.
+   */
   idleMs?: number | undefined;
   /** Whether the job adds a follow-up job that waits for a short delay or a poll. */
   hasDelayedFollowUp?: boolean | undefined;
-  /** Set if control runs have classified the columns of the job's row. Otherwise its whole table counts as the queue's. */
+  /**
+   * Set if control runs have classified the columns of the job's row. Otherwise its whole table counts as the queue's.
+   */
   row?: JobRowColumns | undefined;
 }
 
@@ -117,13 +140,17 @@ export interface JobRowColumns {
 /**
  * What the second worker did with a redelivered job.
  * - `ended`: it ran or skipped the job. `waited`: it waited for the first worker's lock.
- * - `follow-up paused`: it ended, and the paused command was a follow-up job's. Its queue would return that job after a kill.
+ * - `follow-up paused`: it ended, and the paused command was a follow-up job's. Its queue would return that job after a
+ *   kill.
  * - `locked`: it could not get the job, because the first worker's transaction locks the job's row.
  * - `needless`: nothing was redelivered, because the schedule tests lease expiry and the job has no lease.
  */
 export type RedeliveryResult = "ended" | "follow-up paused" | "waited" | "locked" | "not taken" | "needless";
 
-/** The data at the start and in the middle of a run without requests. A change that occurs in both halves of that run is periodic background activity. */
+/**
+ * The data at the start and in the middle of a run without requests. A change that occurs in both halves of that run is
+ * periodic background activity.
+ */
 export interface IdleServiceSnapshots {
   atStart: Tables;
   atHalf: Tables;
@@ -163,5 +190,8 @@ export function parseBody(text: string, contentType?: string | null): unknown {
   return tryOr(() => parseJsonLossless(text), text);
 }
 
-/** Redis values are compared as if they were table rows. Returns the pseudo-table for all keys with this key's pattern, such as "Redis user:*". */
+/**
+ * Redis values are compared as if they were table rows. Returns the pseudo-table for all keys with this key's pattern,
+ * such as "Redis user:*".
+ */
 export const toKeyTableName = (key: string): string => `Redis ${replaceIdsWithWildcards(key)}`;

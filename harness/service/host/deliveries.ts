@@ -1,4 +1,5 @@
-// Controls which worker receives a job and when, so that redelivery can be tested without waiting for the queue's timeouts.
+// Controls which worker receives a job and when, so that redelivery can be tested without waiting for the queue's
+// timeouts.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../clock.ts";
@@ -14,7 +15,9 @@ import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
-/** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
+/**
+ * How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added.
+ */
 const DEQUEUE_TIMEOUT_MS = 15_000;
 const toDequeueTimeoutMs = (waitedMs: number): number => (DEQUEUE_TIMEOUT_MS + 3 * waitedMs) * measureSlowdown();
 /** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
@@ -27,7 +30,10 @@ const POLL_INTERVAL_MS = 5;
 /** A poll that took longer has waited for a CPU, as the workers may have. */
 const MAX_IDLE_PER_POLL_MS = 15;
 
-/** The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling lock expiry. */
+/**
+ * The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling
+ * lock expiry.
+ */
 export interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
   duringPause: ProxiedCommand[] | undefined;
   waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
@@ -36,13 +42,22 @@ export interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "w
   freezeLeases(): Promise<() => Promise<void>>;
 }
 
-/** A copy of the job that the user's producer (`--start` or `--bullmq`) enqueued. Each test run puts this copy back into the queue. */
+/**
+ * A copy of the job that the user's producer (`--start` or `--bullmq`) enqueued. Each test run puts this copy back into
+ * the queue.
+ */
 export interface RecordedJob {
   job: QueuedJob;
   facts: DequeuedJob;
-  /** The last database command of the job's own code, with its values stripped. The queue library's commands do not count. */
+  /**
+   * The last database command of the job's own code, with its values stripped. The queue library's commands do not
+   * count.
+   */
   lastStep: string | undefined;
-  /** The command that signals the job's end, such as its acknowledgement. Set only for jobs with long sleeps, where waiting for an idle worker would be slow. */
+  /**
+   * The command that signals the job's end, such as its acknowledgement. Set only for jobs with long sleeps, where
+   * waiting for an idle worker would be slow.
+   */
   ending: string | undefined;
   /** The command with which a worker took the job, with its values stripped. */
   claimKind: string | undefined;
@@ -50,7 +65,10 @@ export interface RecordedJob {
 }
 
 export class JobDeliveryController implements JobDelivery {
-  /** The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue the jobs. */
+  /**
+   * The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue
+   * the jobs.
+   */
   recordedJob: RecordedJob | undefined;
   runsProducer = false;
   readonly completion: JobCompletionDetector;
@@ -58,9 +76,15 @@ export class JobDeliveryController implements JobDelivery {
   private readonly testbed: JobDeliveryDependencies;
   /** When the first worker dequeued the job, in ms since the test run began. */
   private takenMs = 0;
-  /** The number of job acknowledgements (or other final commands) to wait for: one for each worker that is running the job and is not paused. */
+  /**
+   * The number of job acknowledgements (or other final commands) to wait for: one for each worker that is running the
+   * job and is not paused.
+   */
   private expectedFinalCommands = 0;
-  /** The lock commands that the worker has been seen not to retry after a failure, so that later runs need not wait for a retry. */
+  /**
+   * The lock commands that the worker has been seen not to retry after a failure, so that later runs need not wait for
+   * a retry.
+   */
   private readonly refusalsWithoutRetry = new Set<string>();
 
   constructor(parts: TestbedDependencies, testbed: JobDeliveryDependencies) {
@@ -88,12 +112,16 @@ export class JobDeliveryController implements JobDelivery {
     const { traffic, data } = this.parts;
     traffic.gate.close(this.parts.processes.listWorkerNames("any"));
     await traffic.withdrawReads(() => data.unblockClients());
-    // Wait for the workers' in-flight queue polls, which could otherwise dequeue the job too early. Stop waiting if a poll is blocked on a lock.
+    // Wait for the workers' in-flight queue polls, which could otherwise dequeue the job too early. Stop waiting if a
+    // poll is blocked on a lock.
     for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_THRESHOLD_MS && !(await data.hasLockWaiter()); ms += 1)
       await this.sleep(1);
   }
 
-  /** Pauses the workers, and returns a function that reads the keys and rows stored since then, which contain the new job. */
+  /**
+   * Pauses the workers, and returns a function that reads the keys and rows stored since then, which contain the new
+   * job.
+   */
   async beginAdding(): Promise<() => Promise<QueuedJob>> {
     const { data, traffic, processes } = this.parts;
     await this.holdWorkers();
@@ -104,7 +132,10 @@ export class JobDeliveryController implements JobDelivery {
     };
   }
 
-  /** Sends a request while the workers are paused, to capture its job as `added`. If the request waits for a worker, they are resumed and nothing is captured. */
+  /**
+   * Sends a request while the workers are paused, to capture its job as `added`. If the request waits for a worker,
+   * they are resumed and nothing is captured.
+   */
   private async enqueue(
     start: () => Promise<Answer>,
     answerMs = BLOCKED_THRESHOLD_MS / 2,
@@ -136,7 +167,10 @@ export class JobDeliveryController implements JobDelivery {
       await this.sleep(POLL_INTERVAL_MS);
   }
 
-  /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
+  /**
+   * Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or
+   * tables, or with an empty list on timeout.
+   */
   async offer(
     job: QueuedJob,
     delivery: "first" | "second" | "any",
@@ -151,7 +185,8 @@ export class JobDeliveryController implements JobDelivery {
     const workers = processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
     for (const endMs = performance.now() + withinMs; performance.now() < endMs;) {
-      // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous command has completed, so the check is current.
+      // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous
+      // command has completed, so the check is current.
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();
       if (sources.length > 0) {
@@ -170,7 +205,10 @@ export class JobDeliveryController implements JobDelivery {
     return [];
   }
 
-  /** Lets a worker dequeue the job from the queue that an earlier run identified. Resolves with false if no job was enqueued, or no worker took it. */
+  /**
+   * Lets a worker dequeue the job from the queue that an earlier run identified. Resolves with false if no job was
+   * enqueued, or no worker took it.
+   */
   async offerKnown(
     added: QueuedJob | undefined,
     { sources, waitedMs }: DequeuedJob,
@@ -183,7 +221,10 @@ export class JobDeliveryController implements JobDelivery {
     );
   }
 
-  /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
+  /**
+   * Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to
+   * dequeue the job, and others must not interfere.
+   */
   async freeWorkers(): Promise<void> {
     const { processes, traffic, data } = this.parts;
     // A statement that waits for a paused job's lock would keep the service from ever being idle.
@@ -211,7 +252,10 @@ export class JobDeliveryController implements JobDelivery {
     };
   }
 
-  /** Waits until the worker has sent an expected command. Waiting for idleness is not enough, because on a busy machine a worker can look idle in mid-job. */
+  /**
+   * Waits until the worker has sent an expected command. Waiting for idleness is not enough, because on a busy machine
+   * a worker can look idle in mid-job.
+   */
   private async awaitStep(hasCome: () => boolean): Promise<void> {
     const { processes, data, backgroundWindowMs } = this.parts;
     const { lastStep, facts } = this.recordedJob ?? {};
@@ -328,13 +372,15 @@ export class JobDeliveryController implements JobDelivery {
       pause?.release();
       return "needless";
     }
-    // Keep the first worker's locks from expiring while it is paused, because this test is about command order and not lock expiry.
+    // Keep the first worker's locks from expiring while it is paused, because this test is about command order and not
+    // lock expiry.
     const thaw = await testbed.freezeLeases();
     await this.holdWorkers();
     const sentBefore = commands.length;
     this.expectedFinalCommands = this.countFinalCommands() + 1;
     traffic.describesStatements = true;
-    // If the same process receives the job both times, give the second delivery its own column in the report's timeline.
+    // If the same process receives the job both times, give the second delivery its own column in the report's
+    // timeline.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const requeued = await job.putAgain(action.job!.row?.kept ?? []);
@@ -352,7 +398,8 @@ export class JobDeliveryController implements JobDelivery {
     const secondRun = this.freeWorkers()
       .then(() => this.awaitStep(hasBegun))
       .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
-    // Extend the second worker's timeout by the idle period that detects a job's end. Otherwise that period would look like waiting for a lock.
+    // Extend the second worker's timeout by the idle period that detects a job's end. Otherwise that period would look
+    // like waiting for a lock.
     const timing = { answerMs: action.backgroundMs + LOCK_RETRY_WAIT_MS, backgroundMs: action.backgroundMs };
     const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
     testbed.duringPause = commands.slice(sentBefore);
@@ -375,7 +422,10 @@ export class JobDeliveryController implements JobDelivery {
     for (let tries = 0; tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
   }
 
-  /** Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying would seem to have skipped the job. */
+  /**
+   * Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying
+   * would seem to have skipped the job.
+   */
   private async retriesLock(): Promise<boolean> {
     const { traffic, processes } = this.parts;
     const job = this.recordedJob?.facts;

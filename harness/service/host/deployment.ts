@@ -1,4 +1,5 @@
-// Starts one instance of the user's service, with a private Redis and PostgreSQL, proxies in front of them, and stubs for external hosts.
+// Starts one instance of the user's service, with a private Redis and PostgreSQL, proxies in front of them, and stubs
+// for external hosts.
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
@@ -36,7 +37,10 @@ import { RealTimeTestbed } from "./testbed.ts";
 import { type SendingProcess, TrafficProxy } from "./traffic.ts";
 import { UserChecks } from "./user-checks.ts";
 
-/** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */
+/**
+ * The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's
+ * real databases.
+ */
 export interface IsolatedEnvironment {
   plan: AppPlan;
   environment: Environment;
@@ -61,7 +65,10 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   onUnstubbedHost(host: string): void;
 }
 
-/** Intercepts a PostgreSQL connection that the user's tests open. The handler calls `connect` to open the upstream connection to the server. */
+/**
+ * Intercepts a PostgreSQL connection that the user's tests open. The handler calls `connect` to open the upstream
+ * connection to the server.
+ */
 export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteConnection) => ByteConnection;
 
 const DEFAULT_REDIS_PORT = 6_379;
@@ -80,7 +87,10 @@ export class Deployment {
   readonly player: ScenarioExecutor;
   /** The clients and setup state of the other scenarios that reuse this instance of the service, by scenario name. */
   readonly playersByScenario = new Map<string, ScenarioExecutor>();
-  /** The PostgreSQL databases that the service itself connects to. These are never mistaken for a test database that replaces the main one. */
+  /**
+   * The PostgreSQL databases that the service itself connects to. These are never mistaken for a test database that
+   * replaces the main one.
+   */
   readonly namedDatabases = new Set<string>();
   /** Aborts when this instance of the service is shut down or has a fatal error. */
   readonly signal: AbortSignal;
@@ -128,7 +138,8 @@ export class Deployment {
     const { traffic, ports, stop, effects } = this;
     const { signal } = stop;
     const fail = (error: unknown) => {
-      // The service may have failed because Holdfast blocked a connection to one of the user's real servers. If so, report that instead.
+      // The service may have failed because Holdfast blocked a connection to one of the user's real servers. If so,
+      // report that instead.
       surroundings.guard.check();
       stop.abort(error);
     };
@@ -184,7 +195,9 @@ export class Deployment {
     return this.surroundings.database !== undefined;
   }
 
-  /** Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`. */
+  /**
+   * Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`.
+   */
   async startService(variables: Environment = {}): Promise<void> {
     const { listen = isInPrivateNetwork() ? DEFAULT_REDIS_PORT : 0 } = this.options;
     const { members } = this.processes;
@@ -207,7 +220,8 @@ export class Deployment {
     await this.processes.start((member) => this.prepare(member, variables), !reachesOnlyRedis);
     await this.outside.serveKnownPorts(LOOPBACK, findCaller);
     this.traffic.isStarting = false;
-    // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may send the same ones to handle a request.
+    // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may
+    // send the same ones to handle a request.
     const { routineKinds } = this.traffic;
     const groups = this.processes.workers.map(({ group }) => group);
     for (const kind of routineKinds) if (!groups.includes(kind.split(" ", 1)[0]!)) routineKinds.delete(kind);
@@ -229,7 +243,8 @@ export class Deployment {
   /** The environment for a producer whose commands are recorded, and can be paused. */
   makeProducerEnvironment(): Promise<Environment> {
     const producer = { name: PRODUCER, group: PRODUCER, isUp: true, kill() {} };
-    // It keeps the name of the tests, because a connection to a hard-coded port would otherwise be taken for a worker's.
+    // It keeps the name of the tests, because a connection to a hard-coded port would otherwise be taken for a
+    // worker's.
     this.producerEnvironment ??= this.openServers(producer).then((own) =>
       this.makeTestEnvironment({ ...own, ...sourceEnvironment(this.id, TESTS_PROCESS_NAME) }),
     );
@@ -242,7 +257,8 @@ export class Deployment {
     this.acceptFromTests = accept;
     const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
     const { env } = makeEnvironment(plan, 0, own, { ...environment, ...testVariables });
-    // Give the tests their original PORT, since they may rely on its default. The free port was needed only to expand the `{http}` placeholder in other variables.
+    // Give the tests their original PORT, since they may rely on its default. The free port was needed only to expand
+    // the `{http}` placeholder in other variables.
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
   }
 

@@ -1,4 +1,5 @@
-// What every real run adds to the user's processes: routes to the stubs, and a hook in Node that reports the source line of each request.
+// What every real run adds to the user's processes: routes to the stubs, and a hook in Node that reports the source
+// line of each request.
 
 import { chmodSync } from "node:fs";
 import { resolveDistFile } from "../../core/folders.ts";
@@ -67,7 +68,8 @@ export class Instruments {
         ...this.outside.redirectSendmail(env),
         [SETTINGS_VARIABLE]: JSON.stringify(settings),
         NODE_OPTIONS: `${env.NODE_OPTIONS ?? ""} --require ${hook}`,
-        // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
+        // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so
+        // it can replace the earlier setting.
         NODE_EXTRA_CA_CERTS: variables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
       }),
     };

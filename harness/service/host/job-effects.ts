@@ -1,4 +1,5 @@
-// Collects a job's side effects (`--effect`, `--effect-file`, `--effect-http`) in the same format as table rows, so that both are compared in the same way.
+// Collects a job's side effects (`--effect`, `--effect-file`, `--effect-http`) in the same format as table rows, so
+// that both are compared in the same way.
 
 import type { Tables } from "../data/outcome.ts";
 import { type EffectObserver, type SeenEffect, watchEffects } from "../effects.ts";
@@ -12,14 +13,20 @@ const SIDE_EFFECTS_REPORT_LABEL = "its effect";
 export class JobSideEffectLog {
   /** When the job's latest side effect was observed, in ms since the test run began. */
   lastMs = 0;
-  /** The most times that one output line had the first word of the `--effect` pattern. It rises if threads print into the same line. */
+  /**
+   * The most times that one output line had the first word of the `--effect` pattern. It rises if threads print into
+   * the same line.
+   */
   maxKeywordsPerLine = 0;
   private keyword: string | undefined;
   private seen: SeenEffect[] = [];
   private readonly entries = new WeakSet<object>();
   private watch: EffectObserver | undefined;
 
-  /** Starts observing the job's side effects. Those that are read from the data need no observer, because the data is compared anyway. */
+  /**
+   * Starts observing the job's side effects. Those that are read from the data need no observer, because the data is
+   * compared anyway.
+   */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: TrafficProxy): Promise<void> {
     if (effects === undefined || isReadFromData(effects)) return;
     if (effects.in === "output") this.keyword = /(?<!\\)\p{L}{2,}/u.exec(effects.pattern)?.[0];

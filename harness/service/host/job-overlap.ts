@@ -30,8 +30,9 @@ export class JobOverlapper {
   }
 
   /**
-   * In the mode `queued-together`, the first job is held before it has done anything. That run is sequential, with both producers ahead
-   * of both jobs. `jobs-in-one-worker` without a pause begins in the same way, but one worker then gets both jobs, as from a backlog.
+   * In the mode `queued-together`, the first job is held before it has done anything. That run is sequential, with both
+   * producers ahead of both jobs. `jobs-in-one-worker` without a pause begins in the same way, but one worker then gets
+   * both jobs, as from a backlog.
    */
   async play(first: TimedAction, second: TimedAction, mode: Mode): Promise<{ answers: Answer[]; overlap: JobOverlap }> {
     const { testbed, deliveries } = this;
@@ -86,7 +87,10 @@ export class JobOverlapper {
     return { answers, overlap };
   }
 
-  /** Lets the workers' blocking reads time out, as in a long idle period. Only after that does BullMQ start two waiting jobs in the same tick. */
+  /**
+   * Lets the workers' blocking reads time out, as in a long idle period. Only after that does BullMQ start two waiting
+   * jobs in the same tick.
+   */
   private async timeOutReads(): Promise<void> {
     const { traffic, data, processes } = this.parts;
     await processes.waitUntilIdle();
@@ -94,7 +98,10 @@ export class JobOverlapper {
     await processes.waitUntilIdle();
   }
 
-  /** A BullMQ worker pops a marker before it takes its job. If it were held in between, another worker could run both jobs concurrently. */
+  /**
+   * A BullMQ worker pops a marker before it takes its job. If it were held in between, another worker could run both
+   * jobs concurrently.
+   */
   private async finishTaking(): Promise<void> {
     const { traffic, processes, data, signal } = this.parts;
     const workers = processes.listWorkerNames("first");
@@ -106,12 +113,16 @@ export class JobOverlapper {
       passNext?.();
       await sleep(POLL_INTERVAL_MS, undefined, { signal });
     }
-    // Taking a job sets the marker again. The other workers must pop it, or the second job could not be told by its own.
+    // Taking a job sets the marker again. The other workers must pop it, or the second job could not be told by its
+    // own.
     traffic.gate.open(processes.listWorkerNames("any").filter((name) => !workers.includes(name)));
     await processes.waitUntilIdle();
   }
 
-  /** Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and not begun */
+  /**
+   * Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and
+   * not begun
+   */
   private async startFirst(
     first: TimedAction,
     staysHeld: boolean,
@@ -134,7 +145,10 @@ export class JobOverlapper {
     return { answer };
   }
 
-  /** Waits until the second job has ended, or waits for something that the first one holds. @param order excludes its follow-up jobs */
+  /**
+   * Waits until the second job has ended, or waits for something that the first one holds. @param order excludes its
+   * follow-up jobs
+   */
   private async awaitSecond({ backgroundMs }: TimedAction, sentBefore: number, order?: FollowUpOrder): Promise<void> {
     const { testbed, deliveries } = this;
     const running =

@@ -47,7 +47,9 @@ export class SourceLineFinder {
     await this.ask("begin");
   }
 
-  /** Runs `work`, and resolves with the line of the user's code for each kind of request that only one line has sent. */
+  /**
+   * Runs `work`, and resolves with the line of the user's code for each kind of request that only one line has sent.
+   */
   async collect(work: () => Promise<unknown>): Promise<Map<string, string>> {
     this.isCollecting = true;
     await this.begin();
@@ -60,7 +62,10 @@ export class SourceLineFinder {
     return lines;
   }
 
-  /** Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the same command in another process are used if they agree. */
+  /**
+   * Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the
+   * same command in another process are used if they agree.
+   */
   async finish(commands: readonly ProxiedCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
     const unused = new Set(all);

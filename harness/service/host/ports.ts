@@ -23,7 +23,10 @@ export class TcpListenerGroup {
     return (listener.address() as net.AddressInfo).port;
   }
 
-  /** Opens the proxy's upstream connection. If a fault breaks the client's connection, the upstream one closes gracefully, so that the last reply is still seen. */
+  /**
+   * Opens the proxy's upstream connection. If a fault breaks the client's connection, the upstream one closes
+   * gracefully, so that the last reply is still seen.
+   */
   dial(port: number, host = LOOPBACK): ConnectionAcceptor {
     return (client) => {
       const socket = this.track(net.connect({ port, host, noDelay: true }));

@@ -67,10 +67,16 @@ export class FixedPortError extends UsageError {
 }
 
 const STARTUP_TIMEOUT_MS = 60_000;
-/** If a service listens on a port other than PORT, it must stay idle this long before that port is used, because a metrics port may open before the real one. */
+/**
+ * If a service listens on a port other than PORT, it must stay idle this long before that port is used, because a
+ * metrics port may open before the real one.
+ */
 const FIXED_PORT_CONFIRM_MS = 15_000;
 const FIXED_PORT_POLL_MS = 1_000;
-/** How long a new process must be idle before it counts as started. A worker that opens no port needs longer, because idleness is the only sign that it is ready. */
+/**
+ * How long a new process must be idle before it counts as started. A worker that opens no port needs longer, because
+ * idleness is the only sign that it is ready.
+ */
 const IDLE_TIME_UNTIL_READY_MS = { listening: 100, polling: 300, silent: 1_500 };
 /** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
 const MAX_WAIT_FOR_IDLE_MS = 3_000;
@@ -83,7 +89,10 @@ export class Processes {
   readonly members: ServiceProcess[];
   /** Descriptions of the unexpected process exits during the current test run. */
   crashes: string[] = [];
-  /** An explanation, set if a worker exited with a timeout error because Holdfast had paused it. Such an exit is not reported as a crash. */
+  /**
+   * An explanation, set if a worker exited with a timeout error because Holdfast had paused it. Such an exit is not
+   * reported as a crash.
+   */
   pauseTimeout: string | undefined;
   /** The processor time that the slowest process took to start. */
   startCpuMs = 0;
@@ -127,7 +136,10 @@ export class Processes {
     return this.members.filter(({ host }) => host === undefined || !this.options.plan.http);
   }
 
-  /** When a job is delivered twice, names the workers for one delivery: each role's first process gets the first, and its last process the second. */
+  /**
+   * When a job is delivered twice, names the workers for one delivery: each role's first process gets the first, and
+   * its last process the second.
+   */
   listWorkerNames(delivery: "first" | "second" | "any"): string[] {
     const roles = [...groupBy(this.workers, ({ group }) => group).values()];
     const ranges = { first: [0, 1], second: [-1], any: [] };
@@ -136,7 +148,8 @@ export class Processes {
 
   /**
    * Starts the service.
-   * @param mayMigrate whether the processes can reach a database. Those of one role then start sequentially, because each may migrate it
+   * @param mayMigrate whether the processes can reach a database. Those of one role then start sequentially, because
+   * each may migrate it
    * @throws UsageError
    */
   async start(prepare: (member: ServiceProcess) => Promise<LaunchOptions>, mayMigrate: boolean): Promise<void> {
@@ -241,12 +254,16 @@ export class Processes {
       for (let ms = 0; hasBeenIdle && ms < findIdleMs() && !asksForJobs(); ms += IDLE_TIME_UNTIL_READY_MS.listening)
         await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     }
-    // Wait until the process is idle, because many servers listen before they have loaded their code or run their migrations.
+    // Wait until the process is idle, because many servers listen before they have loaded their code or run their
+    // migrations.
     await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
 
-  /** Returns a check to call while a process starts. It throws a FixedPortError once the process has settled on one port that is not PORT. */
+  /**
+   * Returns a check to call while a process starts. It throws a FixedPortError once the process has settled on one port
+   * that is not PORT.
+   */
   private watchForFixedPort(member: ServiceProcess): () => Promise<void> {
     const { http, roles, env, startWithinMs } = this.options.plan;
     const canAdapt = http && !roles && !("PORT" in env) && !this.hasStarted;
@@ -278,12 +295,16 @@ export class Processes {
 
   /** Waits until every process that has exited is running again. @throws RestartFailedError */
   async awaitAllUp(): Promise<void> {
-    // Find the processes that are down. Check their pids too, because a server's exit is reported only when its wrapper, such as npm, has also exited.
+    // Find the processes that are down. Check their pids too, because a server's exit is reported only when its
+    // wrapper, such as npm, has also exited.
     const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identifyProcess(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
 
-  /** Resets the crash and output tracking for a new test run. `turn` is the index of the process that gets the first request. */
+  /**
+   * Resets the crash and output tracking for a new test run. `turn` is the index of the process that gets the first
+   * request.
+   */
   beginSchedule(turn = 0): void {
     this.crashes = [];
     this.pauseTimeout = undefined;
@@ -308,17 +329,23 @@ export class Processes {
     return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
   }
 
-  /** Whether no database command is pending and no thread of the service is runnable. Unlike a period of silence, this is reliable on a busy machine. */
+  /**
+   * Whether no database command is pending and no thread of the service is runnable. Unlike a period of silence, this
+   * is reliable on a busy machine.
+   */
   async isIdle(): Promise<boolean> {
     const { traffic } = this.options;
-    // Check for pending database commands first, because scanning /proc blocks the event loop, and so delays the database proxy.
+    // Check for pending database commands first, because scanning /proc blocks the event loop, and so delays the
+    // database proxy.
     if (traffic.hasPendingCommand()) return false;
-    // Also check the pids recorded at start-up, because an exiting process disappears from the process tree while its threads still hold its port.
+    // Also check the pids recorded at start-up, because an exiting process disappears from the process tree while its
+    // threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
     const pids = [...new Set([...(hasProcFileSystem() ? this.listPids() : []), ...known])];
     const isComputing = () => (hasProcFileSystem() ? pids.some(hasRunnableThread) : isProcessTreeRunnable(pids));
     const { packetCount } = traffic;
-    // Check twice that no thread is running. Threads are inspected one by one, so a single pass can miss work that moves from one thread to another.
+    // Check twice that no thread is running. Threads are inspected one by one, so a single pass can miss work that
+    // moves from one thread to another.
     for (let scan = 0; scan < 2; scan++) {
       if (traffic.hasPendingCommand() || (await isComputing())) return false;
       await nextTurn();

@@ -13,7 +13,10 @@ export interface TestbedDependencies {
   files: JobFiles;
   waits: QueueWaits;
   signal: AbortSignal;
-  /** How long to keep recording after a response, to catch background work that the request started, such as a late write. */
+  /**
+   * How long to keep recording after a response, to catch background work that the request started, such as a late
+   * write.
+   */
   backgroundWindowMs: number;
   recoverWithinMs: number | undefined;
 }

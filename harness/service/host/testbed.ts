@@ -15,13 +15,19 @@ import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
 const IDLE_OBSERVATION_MS = 1_100;
-/** If a request makes no progress for this much longer than it usually takes, it is assumed to be waiting for a lock in memory or in Redis. */
+/**
+ * If a request makes no progress for this much longer than it usually takes, it is assumed to be waiting for a lock in
+ * memory or in Redis.
+ */
 const IN_PROCESS_LOCK_WAIT_MS = 250;
 /** The maximum wait for background work, for services that never stop sending commands. */
 const MAX_BACKGROUND_WAIT_MS = 12_000;
 /** How long to wait for Redis clients to reconnect, since they may then resend a command. */
 const REDIS_RECONNECT_WAIT_MS = 500;
-/** Redis keys that a job writes count as data if their TTL exceeds a day, like a monthly quota. Shorter-lived keys are ignored as locks or caches. */
+/**
+ * Redis keys that a job writes count as data if their TTL exceeds a day, like a monthly quota. Shorter-lived keys are
+ * ignored as locks or caches.
+ */
 const MIN_TTL_OF_DURABLE_KEYS_MS = 25 * 3_600_000;
 const JOB_END_POLL_MS = 50;
 const ROW_PAUSE_POLL_MS = 3;
@@ -30,7 +36,10 @@ const RECOVERY_POLL_MS = 1_000;
 /** Runs the user's service on real processes, which are reused from one test case to the next. */
 export class RealTimeTestbed implements Testbed {
   readonly startedAtMs = Date.now();
-  /** The URL of a load balancer in front of the service. If unset, requests go directly to the service's processes in round-robin order. */
+  /**
+   * The URL of a load balancer in front of the service. If unset, requests go directly to the service's processes in
+   * round-robin order.
+   */
   frontUrl: string | undefined;
   /** The commands that the second request or worker sent while the first was paused. */
   duringPause: ProxiedCommand[] | undefined;
@@ -40,9 +49,14 @@ export class RealTimeTestbed implements Testbed {
   shortWindowMs: number | undefined;
   /** If set, overrides how long to wait for the service to repair the data of a request that a fault left half-done. */
   repairWaitMs: number | undefined;
-  /** If set before the service starts, its PostgreSQL connections can be moved to another database without a restart. */
+  /**
+   * If set before the service starts, its PostgreSQL connections can be moved to another database without a restart.
+   */
   movableSessions: MovableSessions | undefined;
-  /** The longest time it took to restart the service on another database. A slow restart can explain a timeout in the user's tests. */
+  /**
+   * The longest time it took to restart the service on another database. A slow restart can explain a timeout in the
+   * user's tests.
+   */
   longestSwitchMs = 0;
   /** How long the service has been seen to stay silent without work. */
   knownSilenceMs = 0;
@@ -61,7 +75,10 @@ export class RealTimeTestbed implements Testbed {
     return this.parts.processes.workers.length > 0 ? this.deliveries : undefined;
   }
 
-  /** Restores the databases to a checkpoint before a test run. If `isRepaired` is given, that run waits after its fault until it returns true, or a timeout. */
+  /**
+   * Restores the databases to a checkpoint before a test run. If `isRepaired` is given, that run waits after its fault
+   * until it returns true, or a timeout.
+   */
   async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
     const { processes, data, traffic, effects, files } = this.parts;
     await processes.awaitAllUp();
@@ -77,7 +94,10 @@ export class RealTimeTestbed implements Testbed {
     return unrestored;
   }
 
-  /** Switches the service to another database. By default it is restarted, because it may read or migrate the schema at start-up. */
+  /**
+   * Switches the service to another database. By default it is restarted, because it may read or migrate the schema at
+   * start-up.
+   */
   async serve(oid: number | undefined): Promise<void> {
     const { processes, data } = this.parts;
     const before = data.served?.oid;
@@ -164,8 +184,8 @@ export class RealTimeTestbed implements Testbed {
   }
 
   /**
-   * Lets a paused SQL statement start, but blocks it partway through its rows. Resolves with a function that unblocks it. If the statement
-   * writes too few rows to block, the pause is not counted as injected.
+   * Lets a paused SQL statement start, but blocks it partway through its rows. Resolves with a function that unblocks
+   * it. If the statement writes too few rows to block, the pause is not counted as injected.
    */
   private async pauseBetweenRows(pause: PausedCommandHandle, request: Promise<void>): Promise<() => Promise<unknown>> {
     const { traffic, data } = this.parts;
@@ -180,7 +200,10 @@ export class RealTimeTestbed implements Testbed {
     return () => Promise.all(ends.map((end) => end()));
   }
 
-  /** Expires the Redis locks taken in this run, as if their holder had been paused too long. The locks of `job`'s queue are kept. Resolves with false if none existed. */
+  /**
+   * Expires the Redis locks taken in this run, as if their holder had been paused too long. The locks of `job`'s queue
+   * are kept. Resolves with false if none existed.
+   */
   async expireLeases(pause: PausedCommandHandle | undefined, job?: DequeuedJob): Promise<boolean> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, this.findLeases(job));
     if (pause) pause.fault.ms = leftMs;
@@ -203,7 +226,10 @@ export class RealTimeTestbed implements Testbed {
     return (key) => words.has(key);
   }
 
-  /** Waits until a request finishes or is blocked: it waits for a PostgreSQL lock, polls for a lock, or stays idle unusually long. */
+  /**
+   * Waits until a request finishes or is blocked: it waits for a PostgreSQL lock, polls for a lock, or stays idle
+   * unusually long.
+   */
   async waitForRival(
     request: Promise<unknown>,
     { answerMs, backgroundMs } = { answerMs: 0, backgroundMs: 0 },
@@ -218,7 +244,8 @@ export class RealTimeTestbed implements Testbed {
       const pollAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
       if (await Promise.race([ended, this.sleep(pollAfterMs)])) return "finished";
       if (traffic.isPolling(startMs)) return "blocked";
-      // Reset the timeout only when the request sends a command that it has not sent before. Otherwise a loop that polls for a lock would look like progress forever.
+      // Reset the timeout only when the request sends a command that it has not sent before. Otherwise a loop that
+      // polls for a lock would look like progress forever.
       if (kinds < traffic.log.counts.size) [idleForMs, kinds] = [0, traffic.log.counts.size];
       if (
         traffic.hasPendingCommand("postgres") &&
@@ -231,7 +258,10 @@ export class RealTimeTestbed implements Testbed {
     return "blocked";
   }
 
-  /** Waits until the service is idle and has sent no new work for `backgroundMs`, the measured duration of the request's background work. */
+  /**
+   * Waits until the service is idle and has sent no new work for `backgroundMs`, the measured duration of the request's
+   * background work.
+   */
   async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
     const endMs = performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
@@ -249,7 +279,10 @@ export class RealTimeTestbed implements Testbed {
     }
   }
 
-  /** Waits until the service has polled for pending work again. A fixed wait would not do, because the time until the next poll varies. */
+  /**
+   * Waits until the service has polled for pending work again. A fixed wait would not do, because the time until the
+   * next poll varies.
+   */
   private async awaitPolls(endMs: number): Promise<void> {
     const { traffic, processes, waits } = this.parts;
     while (traffic.duePolls.size > 0 && performance.now() < endMs) {
@@ -285,7 +318,10 @@ export class RealTimeTestbed implements Testbed {
     return isSilent();
   }
 
-  /** Waits before a client's retry, but only until the service is reachable again. A realistic backoff in every test run would take hours. */
+  /**
+   * Waits before a client's retry, but only until the service is reachable again. A realistic backoff in every test run
+   * would take hours.
+   */
   async backOff(): Promise<void> {
     await this.awaitReconnect();
   }
@@ -317,7 +353,10 @@ export class RealTimeTestbed implements Testbed {
     await this.parts.processes.waitUntilIdle();
   }
 
-  /** Expires Redis locks immediately, and yields the time skipped. Other locks need a real wait, which happens only in the rerun that confirms a failure. */
+  /**
+   * Expires Redis locks immediately, and yields the time skipped. Other locks need a real wait, which happens only in
+   * the rerun that confirms a failure.
+   */
   async *waitForLockExpiry(): AsyncIterable<number> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
     if (leftMs > 0) yield leftMs;

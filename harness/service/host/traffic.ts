@@ -25,7 +25,10 @@ export interface SendingProcess {
 
 export interface ProxiedCommand extends SeenCommand {
   sender: string;
-  /** The command with its values stripped, such as `UPDATE accounts #3fa2` (the suffix is a hash). Unlike `kind`, it has no prefix for the sending role. */
+  /**
+   * The command with its values stripped, such as `UPDATE accounts #3fa2` (the suffix is a hash). Unlike `kind`, it has
+   * no prefix for the sending role.
+   */
   plainKind: string;
   /** The lines of the report's timeline that show this command, kept so that its source line can be added later. */
   entries: RecordedTimelineEntry[];
@@ -47,14 +50,20 @@ interface ProxiedConnection {
   isWaiting: boolean;
   /** True if the connection's last command is a blocking read, such as BLPOP. */
   isBlocking: boolean;
-  /** True if the last command asked for an advisory lock during start-up. In a leader election, it waits as long as the leader lives. */
+  /**
+   * True if the last command asked for an advisory lock during start-up. In a leader election, it waits as long as the
+   * leader lives.
+   */
   isInElection?: boolean;
   /** True once the connection has asked a queue in PostgreSQL for a job. */
   hasPolled?: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
   isSerializable?: boolean;
-  /** Retries forwarding a command that the proxy held back, because it must not be pipelined with a blocking Redis read. Called on each reply. */
+  /**
+   * Retries forwarding a command that the proxy held back, because it must not be pipelined with a blocking Redis read.
+   * Called on each reply.
+   */
   admitQueued?: (() => void) | undefined;
   isIdle?: boolean;
   /** True once the sender was killed. Its remaining bytes are not forwarded to the server. */
@@ -65,7 +74,10 @@ interface ProxiedConnection {
   lane?: string | undefined;
 }
 
-/** The proxy records at most this many database commands per test run. Later commands are not candidates for pauses or faults. */
+/**
+ * The proxy records at most this many database commands per test run. Later commands are not candidates for pauses or
+ * faults.
+ */
 const MAX_RECORDED_COMMANDS = 20_000;
 /** A request whose command fails this many times in a row is assumed to be polling for a lock. */
 const FAILURES_TO_DETECT_LOCK_POLLING = 3;
@@ -76,7 +88,10 @@ const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)
 
 type Reply = { text: string; reply?: string | undefined };
 
-/** Whether a worker reads the key that it has just failed to set, as when one key is both lock and marker. It may still be waiting for it. */
+/**
+ * Whether a worker reads the key that it has just failed to set, as when one key is both lock and marker. It may still
+ * be waiting for it.
+ */
 function inspectsRefusedLock({ text }: Reply, previous: Reply | undefined): boolean {
   const [, key] = /^(?:GET|P?TTL) (\S+)$/.exec(text) ?? [];
   return key !== undefined && previous?.text.startsWith(`SET ${key} `) === true && previous.reply === "nil";
@@ -92,7 +107,10 @@ const MAX_UNBLOCK_ATTEMPTS = 200;
 /** Strips the arguments from a Redis lock command, because each attempt may use a new token. */
 const stripLockToken = (text: string): string => (/^(SET|EVAL)/.test(text) ? text.split(" ", 2).join(" ") : text);
 
-/** Whether a chunked HTTP request is unfinished. Telemetry agents stream for many seconds, which must not count as waiting for a reply. */
+/**
+ * Whether a chunked HTTP request is unfinished. Telemetry agents stream for many seconds, which must not count as
+ * waiting for a reply.
+ */
 function isChunkedBodyUnfinished(bytes: Buffer, wasOpen: boolean): boolean {
   const text = bytes.toString("latin1");
   const isChunked = wasOpen || /\r\ntransfer-encoding: *chunked/i.test(text.split("\r\n\r\n", 1)[0]!);
@@ -116,26 +134,47 @@ export class TrafficProxy {
   log = new TrafficLog();
   /** Commands are logged and faults are injected only while this is true. */
   isRecording = false;
-  /** Whether to format each SQL statement and its result as text. That is slow, and only reports and lock-polling detection need it. */
+  /**
+   * Whether to format each SQL statement and its result as text. That is slow, and only reports and lock-polling
+   * detection need it.
+   */
   describesStatements = false;
   packetCount = 0;
-  /** Counts the service's database commands, except polls and heartbeats. If the count stops growing, the service has finished its work. */
+  /**
+   * Counts the service's database commands, except polls and heartbeats. If the count stops growing, the service has
+   * finished its work.
+   */
   workCount = 0;
-  /** The label, such as "request 2", under which the report's timeline shows new commands when one process handles both requests. Undefined keeps existing labels. */
+  /**
+   * The label, such as "request 2", under which the report's timeline shows new commands when one process handles both
+   * requests. Undefined keeps existing labels.
+   */
   lane: string | undefined;
-  /** The service's polling queries that have not run since the last database write. Until they have, background work may still be pending. */
+  /**
+   * The service's polling queries that have not run since the last database write. Until they have, background work may
+   * still be pending.
+   */
   duePolls = new Set<string>();
   onPause = (): void => {};
   readonly gate = new WorkerGate();
-  /** The commands that workers send without a job, with their values stripped. This catches heartbeats and polls too rare to be seen in a short idle period. */
+  /**
+   * The commands that workers send without a job, with their values stripped. This catches heartbeats and polls too
+   * rare to be seen in a short idle period.
+   */
   readonly routineKinds = new Set<string>();
   /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
   /** True once a starting process has asked for an advisory lock. */
   hasSeenElection = false;
-  /** Set while Holdfast cancels the workers' blocking Redis reads, such as BLPOP, to pause the workers. Collects the functions that resend those reads. */
+  /**
+   * Set while Holdfast cancels the workers' blocking Redis reads, such as BLPOP, to pause the workers. Collects the
+   * functions that resend those reads.
+   */
   private withdrawn: (() => void)[] | undefined;
-  /** The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt to acquire a lock. */
+  /**
+   * The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt
+   * to acquire a lock.
+   */
   private readonly lastReplyOf = new Map<string, RecordedTimelineEntry>();
   faults: readonly CommandFault[] = [];
   private lastReplies: RecordedTimelineEntry[] = [];
@@ -224,7 +263,8 @@ export class TrafficProxy {
   }
 
   /**
-   * Cancels blocking Redis reads and queues them in the proxy, unnoticed by their clients. Otherwise a paused worker could still receive a job.
+   * Cancels blocking Redis reads and queues them in the proxy, unnoticed by their clients. Otherwise a paused worker
+   * could still receive a job.
    * @param unblock makes blocked reads time out
    */
   async withdrawReads(unblock: () => Promise<void>): Promise<void> {
@@ -291,7 +331,10 @@ export class TrafficProxy {
     };
   }
 
-  /** Forwards a command, unless it would be pipelined with a blocking read such as BLPOP. Once queued behind that read inside Redis, it could no longer be paused. */
+  /**
+   * Forwards a command, unless it would be pipelined with a blocking read such as BLPOP. Once queued behind that read
+   * inside Redis, it could no longer be paused.
+   */
   private admit(connection: ProxiedConnection, kind: string, pass: () => void, arrival?: number): void {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING_REDIS_COMMAND.test(`${kind} `));
@@ -365,7 +408,8 @@ export class TrafficProxy {
     connection.hasPolled ||= QUEUE_POLL.test(batch?.sql ?? "");
     this.hasSeenElection ||= connection.isInElection;
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
-    // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling may send too.
+    // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling
+    // may send too.
     if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
     connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || isSqlWrite(batch?.sql ?? ""));
     this.duePolls.delete(kind);

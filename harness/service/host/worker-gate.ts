@@ -9,7 +9,10 @@ interface PausedCommand {
 }
 
 export class WorkerGate {
-  /** The processes whose commands Holdfast has delayed in this test run, so that a resulting timeout is not blamed on them. */
+  /**
+   * The processes whose commands Holdfast has delayed in this test run, so that a resulting timeout is not blamed on
+   * them.
+   */
   readonly delayed = new Set<string>();
   /** Called when a packet of a paused process arrives, with the packet's number. */
   onArrival: ((arrival: number) => void) | undefined;

@@ -11,7 +11,9 @@ const PLAIN_SMTP = "Plain SMTP does not recognize a repeated mail";
 export const REUSED_KEY_FIX =
   "Send the same content with each retry, so take times and random values from the job's data. Give each different call its own key.";
 
-/** What the table knows about the call with this name. `keyAdvice` is undefined if its route is known to have no key. */
+/**
+ * What the table knows about the call with this name. `keyAdvice` is undefined if its route is known to have no key.
+ */
 function lookUp(name: string): { provider: string; keyAdvice: string | undefined } | undefined {
   const { host = "", path = "" } = parseCallName(name) ?? {};
   const provider = findProvider(host);

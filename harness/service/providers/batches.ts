@@ -1,4 +1,5 @@
-// Splits an SQS or SNS batch into one call for each entry, because its provider accepts and deduplicates the entries separately.
+// Splits an SQS or SNS batch into one call for each entry, because its provider accepts and deduplicates the entries
+// separately.
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import { readFields } from "./calls.ts";
 import { findIdempotencyKey } from "./idempotency-keys.ts";
@@ -9,7 +10,10 @@ interface Effect {
   key?: string | undefined;
 }
 
-/** Returns any other effect as it is. An entry's `Id` is dropped, because a job may number the entries anew when it resends some. */
+/**
+ * Returns any other effect as it is. An entry's `Id` is dropped, because a job may number the entries anew when it
+ * resends some.
+ */
 export function splitBatch<Own extends Effect>(effect: Own): Own[] {
   const { call: batch, key } = effect;
   const entries = batch && listAwsEntries(batch);

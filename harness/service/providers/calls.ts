@@ -30,7 +30,10 @@ function readForm(text: string): Row {
   );
 }
 
-/** Parses a call's body, without what may differ between two encodings of one request, such as a random multipart boundary. */
+/**
+ * Parses a call's body, without what may differ between two encodings of one request, such as a random multipart
+ * boundary.
+ */
 export function readBody({ headers, body }: ReceivedCall): unknown {
   const type = headers["content-type"] ?? "";
   const boundary = /boundary="?([^";]+)/.exec(type)?.[1];

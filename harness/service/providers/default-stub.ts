@@ -43,7 +43,10 @@ export function answerWithSuccess(call: ReceivedCall): Response {
   return isAwsQuery ? replyAsAws(call) : Response.json(success);
 }
 
-/** The reply to a batch whose last entry failed. Undefined unless the call is a batch, and its provider reports failures that way. */
+/**
+ * The reply to a batch whose last entry failed. Undefined unless the call is a batch, and its provider reports failures
+ * that way.
+ */
 export const refuseEntries = (call: ReceivedCall): Response | undefined =>
   findProvider(new URL(call.url).hostname)?.refuseEntries?.(call);
 

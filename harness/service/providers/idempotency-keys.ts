@@ -1,7 +1,8 @@
 // Finds a call's idempotency key: by the user's stub, else by the table of providers, else by the common headers.
 //
-// An unknown host with the Idempotency-Key header is assumed to follow Stripe's API v1: a key is valid for one request on the whole host,
-// and even errors are replayed. Other keys are scoped to an endpoint, and only successes are replayed.
+// An unknown host with the Idempotency-Key header is assumed to follow Stripe's API v1: a key is valid for one request
+// on the whole host, and even errors are replayed. Other keys are scoped to an endpoint, and only successes are
+// replayed.
 import { isDeepStrictEqual } from "node:util";
 import type { ProviderOptions, ReceivedCall } from "../../contracts/app-scenario.ts";
 import { readIdempotencyKey } from "../../core/idempotency.ts";
@@ -19,13 +20,17 @@ export interface IdempotencyKey extends Omit<KeyRule, "read" | "advice" | "expla
 
 type Rule = Omit<KeyRule, "advice"> & Pick<IdempotencyKey, "assumedHost">;
 
-/** HTTP statuses that reject a request before it executes. A stub does not cache these for an idempotency key, so a retry is executed. */
+/**
+ * HTTP statuses that reject a request before it executes. A stub does not cache these for an idempotency key, so a
+ * retry is executed.
+ */
 const UNCACHED_HTTP_STATUSES = [401, 409, 429, 502, 503, 504];
 
 /** Whether a retry with this key gets the response again, instead of being executed. */
 export async function isReplayed({ followsStripe }: IdempotencyKey, response: Response): Promise<boolean> {
   if (!followsStripe) return response.status < 400;
-  // Stripe also saves a 400, unless parameter validation caused it. Those errors have codes such as `parameter_missing`.
+  // Stripe also saves a 400, unless parameter validation caused it. Those errors have codes such as
+  // `parameter_missing`.
   if (response.status === 400) return !/"code":\s*"parameters?_/.test(await response.clone().text());
   return !UNCACHED_HTTP_STATUSES.includes(response.status);
 }
@@ -75,7 +80,10 @@ export function findIdempotencyKey(
   };
 }
 
-/** Whether a key function looks for a key in this call. `() => undefined` does not, and so declares that the provider has none. */
+/**
+ * Whether a key function looks for a key in this call. `() => undefined` does not, and so declares that the provider
+ * has none.
+ */
 function looksForKey(idempotencyKey: NonNullable<ProviderOptions["idempotencyKey"]>, call: ReceivedCall): boolean {
   let hasLooked = false;
   const get = (_: ReceivedCall, field: string | symbol) => {
@@ -104,7 +112,9 @@ export const findImplicitKey = ({ method, url }: ReceivedCall): IdempotencyKey |
 export const haveSameParameters = (one: ReceivedCall, other: ReceivedCall): boolean =>
   one.method === other.method && isDeepStrictEqual(readContent(one), readContent(other));
 
-/** The error with which the provider answers a call whose key it knows from `first`. Undefined if it reports a success. */
+/**
+ * The error with which the provider answers a call whose key it knows from `first`. Undefined if it reports a success.
+ */
 export const rejectKnownKey = (key: IdempotencyKey, call: ReceivedCall, first: ReceivedCall): Response | undefined =>
   key.rejectRepeat?.(call, first) ?? (haveSameParameters(first, call) ? undefined : key.rejectChange?.());
 

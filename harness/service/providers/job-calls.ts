@@ -1,4 +1,5 @@
-// Finds the part of a job's outside calls that names the job, so that timed trials can count them without an effect option.
+// Finds the part of a job's outside calls that names the job, so that timed trials can count them without an effect
+// option.
 import type { SeenEffect } from "../effects.ts";
 import { quotable } from "../shell.ts";
 import { formatRoute, readContent } from "./calls.ts";
@@ -17,7 +18,8 @@ const listIds = ({ call }: OutsideEffect): [place: string, id: string][] =>
   listIdsIn(readContent(call), formatRoute(call));
 
 /**
- * Finds the place at which these calls name each job exactly once. The job's last call is preferred, because a job that stops halfway lacks it.
+ * Finds the place at which these calls name each job exactly once. The job's last call is preferred, because a job that
+ * stops halfway lacks it.
  * @param jobs each job's number and UUID
  */
 export function findJobIdPlace(

@@ -1,4 +1,5 @@
-// What a connection's port says about its protocol. An SMTP client waits for the server to speak, so its bytes cannot tell.
+// What a connection's port says about its protocol. An SMTP client waits for the server to speak, so its bytes cannot
+// tell.
 export const WEB_PORTS = [80, 443, 3_000, 8_000, 8_080, 8_443];
 export const MAIL_PORTS = [25, 587, 1_025, 2_525, 2_587];
 export const TLS_MAIL_PORTS = [465, 2_465];

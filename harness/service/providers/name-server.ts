@@ -1,4 +1,5 @@
-// The DNS server of a private network. It leads programs in any language to the default stubs, even if they ignore HTTP_PROXY, as SMTP clients do.
+// The DNS server of a private network. It leads programs in any language to the default stubs, even if they ignore
+// HTTP_PROXY, as SMTP clients do.
 
 import { createSocket, type Socket } from "node:dgram";
 import dns from "dns-packet";
@@ -7,7 +8,10 @@ import { NAME_SERVER_ADDRESS, STUB_ADDRESS } from "../../sandbox/private-network
 
 const DNS_PORT = 53;
 
-/** Answers an A query with the stubs' address, and any other query with no records. @throws Error if the query is malformed */
+/**
+ * Answers an A query with the stubs' address, and any other query with no records. @throws Error if the query is
+ * malformed
+ */
 function answerQuery(query: Buffer, onLookup: (host: string) => void): Buffer {
   const { id, questions = [] } = dns.decode(query);
   const answers = questions.flatMap(({ type, name }) => (type === "A" ? { type, name, data: STUB_ADDRESS } : []));

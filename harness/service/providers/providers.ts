@@ -1,6 +1,6 @@
-// What Holdfast knows about providers: how each accepts a message, and how it recognizes a repeat. This table drives the stubs, the
-// verdict and the advice. Each entry names the source against which it was checked, and claims only the routes that this source confirms.
-// Any other route is treated like one of an unknown host.
+// What Holdfast knows about providers: how each accepts a message, and how it recognizes a repeat. This table drives
+// the stubs, the verdict and the advice. Each entry names the source against which it was checked, and claims only the
+// routes that this source confirms. Any other route is treated like one of an unknown host.
 import { z } from "zod";
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import type { Row } from "../data/outcome.ts";
@@ -23,14 +23,20 @@ import {
 
 /** One way in which a provider recognizes a repeated call. */
 export interface KeyRule {
-  /** The paths that support the key. By default, all do. It must not match a version, which is a wildcard in a call's name. */
+  /**
+   * The paths that support the key. By default, all do. It must not match a version, which is a wildcard in a call's
+   * name.
+   */
   paths?: RegExp;
   /** Whether the call's target supports the key, if its path does not tell. */
   appliesTo?(call: ReceivedCall): boolean;
   read(call: ReceivedCall): unknown;
   /** The fix for a repeated call, as a sentence. */
   advice: string;
-  /** True if a key is unique for the whole host, and even errors are replayed, as with Stripe. Otherwise it is unique for an endpoint. */
+  /**
+   * True if a key is unique for the whole host, and even errors are replayed, as with Stripe. Otherwise it is unique
+   * for an endpoint.
+   */
   followsStripe?: boolean;
   /** How long the provider remembers a key. A later repeat takes effect again. */
   windowMs?: number;
@@ -198,7 +204,8 @@ export const PROVIDERS: readonly Provider[] = [
       refuseAsResend(status === 429 ? "rate_limit_exceeded" : "application_error", "Try again later.", status),
   },
   {
-    // The `@paypal/paypal-server-sdk` package has the routes with `paypalRequestId`. The Payouts API describes `sender_batch_id`.
+    // The `@paypal/paypal-server-sdk` package has the routes with `paypalRequestId`. The Payouts API describes
+    // `sender_batch_id`.
     name: "PayPal",
     hosts: /^api(-m)?\.(sandbox\.)?paypal\.com$/,
     keys: [
@@ -237,7 +244,8 @@ export const PROVIDERS: readonly Provider[] = [
     },
   },
   {
-    // https://developers.brevo.com/docs/heterogenous-versions-batch-emails. The SDK's example spells the key with a hyphen.
+    // https://developers.brevo.com/docs/heterogenous-versions-batch-emails. The SDK's example spells the key with a
+    // hyphen.
     name: "Brevo",
     hosts: /^api\.(brevo|sendinblue)\.com$/,
     mailHosts: ["smtp-relay.brevo.com"],

@@ -1,4 +1,5 @@
-// The replies of providers whose SDKs need more than a JSON object with an id. test/long/app/provider-sdks.test.ts gives each to its SDK.
+// The replies of providers whose SDKs need more than a JSON object with an id. test/long/app/provider-sdks.test.ts
+// gives each to its SDK.
 import { createHash } from "node:crypto";
 import type { ReceivedCall } from "../../contracts/app-scenario.ts";
 import type { Row } from "../data/outcome.ts";
@@ -6,7 +7,10 @@ import { readBody, readContent, readFields } from "./calls.ts";
 
 const md5 = (text: string): string => createHash("md5").update(text).digest("hex");
 
-/** A message id of 32 hex digits. It depends only on the content and key, so that stored copies are equal between runs, and differ between jobs. */
+/**
+ * A message id of 32 hex digits. It depends only on the content and key, so that stored copies are equal between runs,
+ * and differ between jobs.
+ */
 export const makeId = (call: ReceivedCall, index = 0): string =>
   md5(JSON.stringify([readContent(call), call.headers["idempotency-key"], index]));
 
@@ -26,7 +30,10 @@ export const readAwsAction = (call: ReceivedCall): string =>
 
 export const AWS_ENTRY_FIELD = /^\w+RequestEntr(?:y|ies\.member)\.(\d\d?)\.(.+)$/;
 
-/** The entries of an SQS or SNS batch, which the query protocol numbers in the names of its fields. Undefined for any other call. */
+/**
+ * The entries of an SQS or SNS batch, which the query protocol numbers in the names of its fields. Undefined for any
+ * other call.
+ */
 export function listAwsEntries(call: ReceivedCall): Row[] | undefined {
   if (!/^(SendMessage|Publish)Batch$/.test(readAwsAction(call))) return undefined;
   const entries = listItems(readFields(call).Entries);

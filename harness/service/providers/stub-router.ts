@@ -1,4 +1,5 @@
-// Routes the service's outgoing HTTP and SMTP calls to stubs, through HTTP_PROXY and similar variables, and in Node through a preloaded hook.
+// Routes the service's outgoing HTTP and SMTP calls to stubs, through HTTP_PROXY and similar variables, and in Node
+// through a preloaded hook.
 
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -29,7 +30,10 @@ export interface StubRouterOptions {
   ports: TcpListenerGroup;
   /** A world-readable folder for certificate files. */
   folder: string;
-  /** Whether the SMTP stub must hide AUTH. Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
+  /**
+   * Whether the SMTP stub must hide AUTH. Nodemailer refuses to send with empty credentials if the server offers AUTH.
+   * Other clients refuse to log in if it does not.
+   */
   usesNodemailer: boolean;
   /** Whether all processes are Node, whose preloaded hook reaches the default stubs without a proxy. */
   isNodeOnly: boolean;
@@ -42,7 +46,9 @@ export interface StubRouterOptions {
 }
 
 const HTTP2_PREFACE_METHOD = "PRI";
-/** The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates. */
+/**
+ * The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates.
+ */
 const CERTIFICATE_VARIABLES = [
   "SSL_CERT_FILE",
   "REQUESTS_CA_BUNDLE",
@@ -105,7 +111,10 @@ export class StubRouter {
     await this.serveKnownPorts(STUB_ADDRESS, findSender);
   }
 
-  /** Serves the default stubs on their standard ports in a private network, except for ports that the service itself has taken. */
+  /**
+   * Serves the default stubs on their standard ports in a private network, except for ports that the service itself has
+   * taken.
+   */
   async serveKnownPorts(address: string, findSender: (socket: Socket) => SendingProcess): Promise<void> {
     if (this.nameServer && !this.servedAddresses.has(address)) await this.serveDefaultStubs(address, findSender);
     if (address === LOOPBACK && !this.options.isNodeOnly) await trapOutsidePorts();
@@ -197,7 +206,8 @@ export class StubRouter {
           allowed: this.options.allowed,
         }
       : undefined;
-    // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its source line.
+    // Avoid the proxy where the hook and the name server suffice, because a proxied request cannot be traced to its
+    // source line.
     const proxyUrl =
       isNodeOnly && this.nameServer
         ? ""
@@ -219,7 +229,10 @@ export class StubRouter {
     return this.tls.decrypt(socket).on("error", () => {});
   }
 
-  /** Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP proxy request */
+  /**
+   * Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP
+   * proxy request
+   */
   private accept(socket: Socket, sender: SendingProcess, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;
     const link = (to: string, host = to) =>
@@ -258,7 +271,10 @@ export class StubRouter {
   }
 }
 
-/** Rewrites an HTTP proxy request's absolute URL to a path. Adds `Connection: close`, because the client's next request may be for another host. */
+/**
+ * Rewrites an HTTP proxy request's absolute URL to a path. Adds `Connection: close`, because the client's next request
+ * may be for another host.
+ */
 const rewriteProxyRequestToPath = (bytes: Buffer): Buffer =>
   Buffer.from(
     bytes.toString("latin1").replace(/^(\S+) https?:\/\/[^/ ]*\/?(.*\r\n)/, "$1 /$2Connection: close\r\n"),

@@ -20,7 +20,10 @@ import { PROVIDERS } from "./providers.ts";
 
 type WebhookArguments = Parameters<StubTools["callBack"]>;
 
-/** A call to a stub that carried an idempotency key. Duplicates and rejected calls are recorded, but do not count as side effects. */
+/**
+ * A call to a stub that carried an idempotency key. Duplicates and rejected calls are recorded, but do not count as
+ * side effects.
+ */
 interface IdempotentCall {
   call: ReceivedCall;
   key: IdempotencyKey;
@@ -33,7 +36,10 @@ export type IsOpen = () => boolean;
 
 /** The callbacks and settings through which the stub SMTP server hands received emails to the running test. */
 export interface Mailbox {
-  /** Whether the stub advertises STARTTLS. If it does, many clients upgrade automatically, and those that distrust the run's certificate then send no mail. */
+  /**
+   * Whether the stub advertises STARTTLS. If it does, many clients upgrade automatically, and those that distrust the
+   * run's certificate then send no mail.
+   */
   offersStartTls: boolean;
   /** Returns true if the stub should reject the incoming email, as an injected fault. */
   shouldInjectFailure(): boolean;
@@ -42,8 +48,9 @@ export interface Mailbox {
 }
 
 /**
- * With a `lost reply`, the provider carries the call out, but the connection breaks. The other faults refuse the call for now: with 503,
- * with 429, with a success that lists a batch's entries as failed, or with 409 while an earlier call with its key is running.
+ * With a `lost reply`, the provider carries the call out, but the connection breaks. The other faults refuse the call
+ * for now: with 503, with 429, with a success that lists a batch's entries as failed, or with 409 while an earlier call
+ * with its key is running.
  */
 export type ProviderFault = "lost reply" | "error" | "rate limit" | "failed entries" | "key in use";
 
@@ -80,9 +87,15 @@ export class Stubs {
   /** True once a stub has injected this run's fault: an error response, or a webhook that is sent early or twice. */
   hasFault = false;
   hasCallback = false;
-  /** True while the user's tests run. Stubs then ignore idempotency keys, because unrelated tests often reuse the same key. */
+  /**
+   * True while the user's tests run. Stubs then ignore idempotency keys, because unrelated tests often reuse the same
+   * key.
+   */
   isRecordingTests = false;
-  /** If set, receives each effect before its reply. The listener then keeps track of keys, which lets it do so across restored snapshots, and may reject the call. */
+  /**
+   * If set, receives each effect before its reply. The listener then keeps track of keys, which lets it do so across
+   * restored snapshots, and may reject the call.
+   */
   onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | Response | undefined>) | undefined;
   /** If set, each call gets its reply only when this has resolved. An effect has been carried out by then. */
   holdReply: ((call: ReceivedCall, isOpen: IsOpen) => Promise<void>) | undefined;
@@ -182,7 +195,10 @@ export class Stubs {
     return key?.assumedHost ? { ...key, id: `${formatRoute(call)} ${key.id}` } : (key ?? findImplicitKey(call));
   }
 
-  /** Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its response or are rejected. */
+  /**
+   * Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its
+   * response or are rejected.
+   */
   private async executeOnce(
     call: ReceivedCall,
     key: IdempotencyKey,
@@ -222,7 +238,10 @@ export class Stubs {
       .filter(({ state }) => state === "duplicate");
   }
 
-  /** The hosts that deduplicated a call by its header, although neither their stubs nor the table of providers say that they do. */
+  /**
+   * The hosts that deduplicated a call by its header, although neither their stubs nor the table of providers say that
+   * they do.
+   */
   listAssumedIdempotent(): string[] {
     return [...new Set(this.listDuplicates().flatMap(({ key }) => key.assumedHost ?? []))];
   }
@@ -323,7 +342,9 @@ export class Stubs {
     else for (const deliver of waiting) await deliver();
   }
 
-  /** Waits for background work, sends the stub callbacks (webhooks) that it triggered, and repeats until none are left. */
+  /**
+   * Waits for background work, sends the stub callbacks (webhooks) that it triggered, and repeats until none are left.
+   */
   async callBackAfter(wait: () => Promise<void>): Promise<void> {
     await wait();
     for (let round = 0; this.waiting.length > 0 && round < MAX_WEBHOOK_CHAIN_LENGTH; round++) {
@@ -332,7 +353,10 @@ export class Stubs {
     }
   }
 
-  /** Lists the service's calls to stubs, grouped by endpoint. Reads, telemetry, setup calls and calls deduplicated by an idempotency key are omitted. */
+  /**
+   * Lists the service's calls to stubs, grouped by endpoint. Reads, telemetry, setup calls and calls deduplicated by an
+   * idempotency key are omitted.
+   */
   listCalls(): Tables {
     const tables: Tables = {};
     for (const [index, call] of this.received.entries()) {

@@ -42,8 +42,8 @@ function findState(values: ReadonlyMap<string, unknown>, keyStart: string, id: s
 }
 
 /**
- * One check for stalled jobs marks each active job, and a later one takes back the marked jobs whose locks have expired. The check's key
- * holds its start time, and expires after `stalledInterval`.
+ * One check for stalled jobs marks each active job, and a later one takes back the marked jobs whose locks have
+ * expired. The check's key holds its start time, and expires after `stalledInterval`.
  */
 function readClaim({ keys, timeMs }: QueueData, { db, keyStart }: BullQueue, id: string) {
   const [lock, check] = [`${id}:lock`, "stalled-check"].map((role) => keys.get(`${db} ${toLatin1(keyStart + role)}`));

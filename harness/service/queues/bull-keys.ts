@@ -11,7 +11,9 @@ export interface BullQueue {
 
 const listNames = (keys: KeyCopies): string[] => [...keys.values()].map(({ key }) => String(key));
 
-/** A queue shows itself by its worker's check for stalled jobs or, once it has had a job, by its counter and its events. */
+/**
+ * A queue shows itself by its worker's check for stalled jobs or, once it has had a job, by its counter and its events.
+ */
 export function listBullQueues(keys: KeyCopies): BullQueue[] {
   const names = listNames(keys);
   const queues = new Map<string, BullQueue>();
@@ -44,14 +46,18 @@ export function listFedQueues(before: KeyCopies, now: KeyCopies): BullQueue[] {
   return listBullQueues(now).filter(({ keyStart }) => changed.includes(`${keyStart}id`));
 }
 
-/** Lists the queues, by the start of their keys, that got their first job after `queued`, and whose workers have finished it. */
+/**
+ * Lists the queues, by the start of their keys, that got their first job after `queued`, and whose workers have
+ * finished it.
+ */
 export const listFinishedFollowUps = (queued: KeyCopies, finished: KeyCopies): string[] =>
   listFedQueues(queued, finished)
     .map(({ keyStart }) => keyStart)
     .filter((keyStart) => !listNames(queued).includes(`${keyStart}id`) && !hasJobIn(OPEN_STATES, finished, [keyStart]));
 
 /**
- * Whether a queue holds an open job, but no process has checked for stalled jobs. A process that does so starts with a check.
+ * Whether a queue holds an open job, but no process has checked for stalled jobs. A process that does so starts with a
+ * check.
  * @param seen the keys that have existed, and the words of the workers' commands
  */
 export function lacksStalledCheck(keys: KeyCopies, seen: readonly string[]): boolean {

@@ -62,8 +62,9 @@ export function connectToServers(
 }
 
 /**
- * Opens a queue with the same BullMQ package as the program, so that both write jobs in the same way. The run itself must never add a job twice. So
- * it sends a job again only if Redis has refused it. If the reply is lost, `add` resolves with false.
+ * Opens a queue with the same BullMQ package as the program, so that both write jobs in the same way. The run itself
+ * must never add a job twice. So it sends a job again only if Redis has refused it. If the reply is lost, `add`
+ * resolves with false.
  * @throws UnavailableError if the package is not there
  */
 export function openQueue(
@@ -111,7 +112,10 @@ export function openQueue(
   };
 }
 
-/** Finds the database in which a worker waits for this queue. BullMQ names that connection by the prefix and the queue's name in Base64. */
+/**
+ * Finds the database in which a worker waits for this queue. BullMQ names that connection by the prefix and the queue's
+ * name in Base64.
+ */
 async function findWorkersDatabase(
   connection: Redis | Cluster,
   queue: string,

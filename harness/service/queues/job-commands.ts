@@ -14,14 +14,20 @@ function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
   return hasRole("owns", key) || keys.some((own) => replaceIdsWithWildcards(own) === replaceIdsWithWildcards(key));
 }
 
-/** Whether a Redis command belongs to the queue library instead of the job's own code: it uses one of the queue's keys, or no key. */
+/**
+ * Whether a Redis command belongs to the queue library instead of the job's own code: it uses one of the queue's keys,
+ * or no key.
+ */
 export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean {
   if (!command.words) return false;
   const keys = listKeys(command);
   return keys.length === 0 || keys.some((key) => isQueueKey(key, job));
 }
 
-/** Only the scripts with which Bull and BullMQ add a job use a queue's counter. A worker that sends one adds a follow-up job. */
+/**
+ * Only the scripts with which Bull and BullMQ add a job use a queue's counter. A worker that sends one adds a follow-up
+ * job.
+ */
 const addsJob = (command: RedisCommand): boolean =>
   listKeys(command).some((key) => hasRole("owns", key) && key.endsWith(":id"));
 
@@ -51,7 +57,9 @@ export function describeQueueData({ sources, tables, row }: DequeuedJob): string
   return `data assumed to belong to the queue (${names.join(", ")})`;
 }
 
-/** Filters the workers' database commands down to those of the job's own code, dropping the queue library's bookkeeping. */
+/**
+ * Filters the workers' database commands down to those of the job's own code, dropping the queue library's bookkeeping.
+ */
 export function listJobCommands<Command extends SeenCommand & DataAccess>(
   commands: readonly Command[],
   job: DequeuedJob,
@@ -84,7 +92,10 @@ export const mayAcquireRedisLock = ({ words: [name = "", ...args] = [] }: Pick<S
 
 export interface JobLock {
   name: string;
-  /** The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's length if there is no release. */
+  /**
+   * The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's
+   * length if there is no release.
+   */
   takenAt: number;
   releasedAt: number;
   /** Known only for a lock that SET takes. */
@@ -99,7 +110,10 @@ function readTtlMs({ words = [] }: RedisCommand): number | undefined {
   return at < 0 ? undefined : Number(words[at + 1]) * (/^ex$/i.test(words[at]!) ? 1_000 : 1);
 }
 
-/** Guesses the job's lock: `SET NX`, an advisory lock, or a script on a key named like a lock. The guess never changes a verdict. */
+/**
+ * Guesses the job's lock: `SET NX`, an advisory lock, or a script on a key named like a lock. The guess never changes a
+ * verdict.
+ */
 export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
   const takesKey = (step: SeenCommand) => {
     const [name = "", ...args] = step.words ?? [];

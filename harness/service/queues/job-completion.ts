@@ -18,9 +18,14 @@ import {
 import type { QueuedJob } from "./queued-job.ts";
 import { hasRole } from "./queues.ts";
 
-/** A job counts as finished after a period without commands. If that never happens, the wait ends after this many such periods. */
+/**
+ * A job counts as finished after a period without commands. If that never happens, the wait ends after this many such
+ * periods.
+ */
 const JOB_TIMEOUT_IN_IDLE_PERIODS = 40;
-/** A worker's command that comes after more than this much idle time may be from a periodic timer, and not from the job. */
+/**
+ * A worker's command that comes after more than this much idle time may be from a periodic timer, and not from the job.
+ */
 const MIN_BACKGROUND_TIMER_INTERVAL_MS = 300;
 /** How long to keep waiting for a worker that sends no commands, while its queue still shows the job as running. */
 const MAX_SILENCE_OF_RUNNING_JOB_MS = 40_000;
@@ -28,7 +33,10 @@ const POLL_INTERVAL_MS = 10;
 
 export class JobCompletionDetector {
   private readonly parts: TestbedDependencies;
-  /** Whether the first job added a follow-up job that had to wait for a short delay or a poll. Undefined until that job has ended. */
+  /**
+   * Whether the first job added a follow-up job that had to wait for a short delay or a poll. Undefined until that job
+   * has ended.
+   */
   hasDelayedFollowUp: boolean | undefined;
   /** The queues in PostgreSQL from which the workers have taken a follow-up job. */
   private readonly polledQueues = new Set<string>();
@@ -38,7 +46,8 @@ export class JobCompletionDetector {
   }
 
   /**
-   * Waits until the workers have been idle for `idleMs` with no open transaction. Resolves with the job's longest idle gap.
+   * Waits until the workers have been idle for `idleMs` with no open transaction. Resolves with the job's longest idle
+   * gap.
    * @param seemsBusy extends the wait while it returns true
    */
   async wait(job: DequeuedJob, idleMs: number, seemsBusy = async () => false): Promise<number> {
@@ -94,8 +103,8 @@ export class JobCompletionDetector {
   }
 
   /**
-   * Call this when a worker has taken a job. The returned function tells whether the job is still running: the queue lists it as active, or the
-   * worker has not polled again.
+   * Call this when a worker has taken a job. The returned function tells whether the job is still running: the queue
+   * lists it as active, or the worker has not polled again.
    */
   trackWorker(job: QueuedJob): () => Promise<boolean> {
     const { traffic } = this.parts;
@@ -103,7 +112,8 @@ export class JobCompletionDetector {
     const workers = this.parts.processes.listWorkerNames("first");
     const claims = commands.map(({ kind }) => kind).filter((kind) => traffic.isBackgroundKind(kind));
     const sentBefore = commands.length;
-    // Whether the worker has asked for its next job. A worker that uses LISTEN never polls, so it always counts as having asked.
+    // Whether the worker has asked for its next job. A worker that uses LISTEN never polls, so it always counts as
+    // having asked.
     const hasAsked = () =>
       job.isNotified ||
       workers.some((name) => traffic.isBlocked(name)) ||
@@ -123,7 +133,10 @@ export class JobCompletionDetector {
       if (state === "running" || state === "completed") this.polledQueues.add(queue);
   }
 
-  /** Returns a function that hurries a known queue, and lists its jobs. `open` are those that were seen to wait for a short delay or a poll, and have not finished. */
+  /**
+   * Returns a function that hurries a known queue, and lists its jobs. `open` are those that were seen to wait for a
+   * short delay or a poll, and have not finished.
+   */
   private trackFollowUps(): () => Promise<{ open: KnownJob[]; jobs: KnownJob[] }> {
     const { data, waits } = this.parts;
     const awaited = new Set<string>();
@@ -142,7 +155,10 @@ export class JobCompletionDetector {
     };
   }
 
-  /** Marks commands that followed an idle period as periodic background traffic, if several workers send them, or they are queue commands other than the job's ack. */
+  /**
+   * Marks commands that followed an idle period as periodic background traffic, if several workers send them, or they
+   * are queue commands other than the job's ack.
+   */
   private learnTimers(
     fresh: readonly ProxiedCommand[],
     earlier: readonly ProxiedCommand[],

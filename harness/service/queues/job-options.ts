@@ -7,7 +7,9 @@ import { hasRole } from "./queues.ts";
 
 type Runner = "stepped" | "timed";
 
-/** The retries of a job whose real options are unknown. They let the test go on to other defects, but never earn a pass. */
+/**
+ * The retries of a job whose real options are unknown. They let the test go on to other defects, but never earn a pass.
+ */
 const ASSUMED_RETRIES = {
   stepped: { attempts: 5, backoff: 1_000 },
   /** These outlast the longest default fault. */
@@ -15,7 +17,8 @@ const ASSUMED_RETRIES = {
 };
 
 function findAssumedRetries({ work, effects }: AppPlan, runner: Runner): Record<string, unknown> | undefined {
-  // An outage can fail a statement or a call, which with one attempt would lose a job in every program. It fails no log line.
+  // An outage can fail a statement or a call, which with one attempt would lose a job in every program. It fails no log
+  // line.
   const isNeeded = runner === "stepped" || effects?.in === "sql" || effects?.in === "calls";
   return work.from === "bullmq" && !work.jobOptions && isNeeded ? ASSUMED_RETRIES[runner] : undefined;
 }
@@ -39,7 +42,10 @@ const retriesSchema = z.object({
     .default({ type: "fixed", delay: 0 }),
 });
 
-/** How long the pauses between the attempts of a stepped `--bullmq` job last in all. Undefined if its options do not tell. */
+/**
+ * How long the pauses between the attempts of a stepped `--bullmq` job last in all. Undefined if its options do not
+ * tell.
+ */
 export function findRetrySpanMs(plan: AppPlan): number | undefined {
   const retries = retriesSchema.safeParse(chooseJobOptions(plan, "stepped")).data;
   if (!retries) return undefined;
@@ -47,7 +53,10 @@ export function findRetrySpanMs(plan: AppPlan): number | undefined {
   return retries.backoff.delay * (retries.backoff.type === "fixed" ? pauses : 2 ** pauses - 1);
 }
 
-/** The fix for a follow-up job that was added twice. Undefined unless one of these keys lists the waiting jobs of Bull or BullMQ. */
+/**
+ * The fix for a follow-up job that was added twice. Undefined unless one of these keys lists the waiting jobs of Bull
+ * or BullMQ.
+ */
 export const adviseOnFollowUp = (keys: readonly string[]): string | undefined =>
   keys.some((key) => /:wait\b/.test(key) && hasRole("owns", key.replace(/^Redis /, "")))
     ? "Add the follow-up job with a `jobId` that names its work, such as `ship-42`: BullMQ rejects integers, and most ids with a colon. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."

@@ -33,8 +33,8 @@ export interface KnownJob {
   /** Changes when a delayed job may run. */
   setDueAt(data: Databases, dueAtMs: number): Promise<void>;
   /**
-   * Does what the queue's workers would have done by `returnsAfterMs`, so that the next one to start takes the job back. Absent if only a
-   * timer in a running worker does that.
+   * Does what the queue's workers would have done by `returnsAfterMs`, so that the next one to start takes the job
+   * back. Absent if only a timer in a running worker does that.
    */
   markStalled?(data: Databases): Promise<void>;
 }

@@ -1,4 +1,5 @@
-// Answers questions about the jobs of BullMQ, Bull, pg-boss and graphile-worker. With any other queue, no job is listed.
+// Answers questions about the jobs of BullMQ, Bull, pg-boss and graphile-worker. With any other queue, no job is
+// listed.
 import { type KeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
 import { ANY_KEY } from "../data/access.ts";
 import { readChangedKeys } from "../data/changed-keys.ts";
@@ -11,7 +12,10 @@ const READERS: readonly JobReader[] = [readBullJobs, readBullmqRows, readPgBossJ
 
 /** A follow-up job with at most this delay is tested as a part of its origin. Later ones are only counted. */
 const MAX_AWAITED_DELAY_MS = 3_000;
-/** A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would hide a loss. */
+/**
+ * A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would
+ * hide a loss.
+ */
 const MAX_AWAITED_BACKOFF_MS = 10_000;
 /** A delayed job that is this late has nobody to start it. Bull's slowest timer for delayed jobs fires every 5 s. */
 const MAX_LATENESS_MS = 6_000;

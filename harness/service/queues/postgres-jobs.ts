@@ -74,7 +74,10 @@ function parseIntervalMs(interval = ""): number {
 /** Whether a row is one of the jobs with which pg-boss schedules its own maintenance, or reports a job's end. */
 export const isHousekeepingRow = ({ name }: Row): boolean => /^__(pgboss|state)__/.test(String(name));
 
-/** pg-boss takes back a job that has been active for `expireIn`, or whose heartbeat has stopped. That uses one of its retries, of which pg-boss 9 gives none by default. */
+/**
+ * pg-boss takes back a job that has been active for `expireIn`, or whose heartbeat has stopped. That uses one of its
+ * retries, of which pg-boss 9 gives none by default.
+ */
 export const readPgBossJobs: JobReader = (data) =>
   listRows(data, /\.job$/).flatMap(({ table, row }): KnownJob | [] => {
     const columns = Object.entries(row).map(([column, value]) => [column.replaceAll("_", ""), value]);
@@ -128,7 +131,10 @@ const bullmqJobSchema = z.object({
   locked_until_ms: z.coerce.number(),
 });
 
-/** As in Redis, one check for stalled jobs marks each active job, and a later one takes back the marked jobs whose locks have expired. */
+/**
+ * As in Redis, one check for stalled jobs marks each active job, and a later one takes back the marked jobs whose locks
+ * have expired.
+ */
 export const readBullmqRows: JobReader = (data) =>
   listRows(data, /\.job$/).flatMap(({ table, row }): KnownJob | [] => {
     const job = bullmqJobSchema.safeParse(row).data;

@@ -15,7 +15,10 @@ const HORIZON_MS = 60_000;
 /** A date with a time, or the seconds or milliseconds since 1970. */
 const TIMESTAMP = /\d{4}-\d\d-\d\d[T ]\d\d:|(?<!\d)[12]\d{9}(\d{3})?(?!\d)/;
 
-/** Whether the program has stored something by which an early job could differ from a punctual one: a short TTL, or a time. */
+/**
+ * Whether the program has stored something by which an early job could differ from a punctual one: a short TTL, or a
+ * time.
+ */
 export function dependsOnTime({ keys, tables }: QueueData): boolean {
   const library = findLibrary([...[...keys.values()].map(({ key }) => String(key)), ...Object.keys(tables)]);
   const isOwn = (name: unknown) => !library?.owns(String(name));
@@ -52,7 +55,8 @@ export class QueueWaits {
   }
 
   /**
-   * Makes the next delayed job due, if nothing else can happen before it. The other delayed jobs keep their distance from it.
+   * Makes the next delayed job due, if nothing else can happen before it. The other delayed jobs keep their distance
+   * from it.
    * @param skipsBackoff whether a failed job's backoff may be skipped, and not only the delay of a follow-up job
    * @returns the time that was skipped
    */

@@ -1,4 +1,5 @@
-// Captures a queued job as the Redis keys and table rows that its producer wrote, so that it can be enqueued again without knowing the queue library.
+// Captures a queued job as the Redis keys and table rows that its producer wrote, so that it can be enqueued again
+// without knowing the queue library.
 
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "../data/data.ts";
@@ -23,7 +24,10 @@ export interface Snapshot {
   rows: ReadonlySet<string>;
 }
 
-/** A Lua script that returns a `KeySize` for each key, to detect a dequeue. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
+/**
+ * A Lua script that returns a `KeySize` for each key, to detect a dequeue. Reading does not shrink a stream, so each
+ * caught-up consumer group subtracts one.
+ */
 const KEY_SIZE_LUA = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
 local function field(pairs, name) for at = 1, #pairs, 2 do if pairs[at] == name then return pairs[at + 1] end end end
 local sizes = {}
@@ -45,7 +49,10 @@ return sizes`;
 
 type KeySize = [size: number, lowestScore: string, highestScore: string];
 
-/** A queue with a visibility timeout keeps a claimed job in its sorted set, with a later score. A heartbeat moves only its own member. */
+/**
+ * A queue with a visibility timeout keeps a claimed job in its sorted set, with a later score. A heartbeat moves only
+ * its own member.
+ */
 const isDequeued = ([sizeBefore, , highestBefore]: KeySize, [size, lowest]: KeySize): boolean =>
   size < sizeBefore || Number(lowest) > Number(highestBefore);
 
@@ -68,7 +75,10 @@ export class QueuedJob {
   private readonly data: Databases;
   private readonly notifications: ReadonlyMap<string, string>;
 
-  /** Reads everything stored since the snapshot, including data unrelated to the job. @param notifications the NOTIFY payloads that workers received */
+  /**
+   * Reads everything stored since the snapshot, including data unrelated to the job. @param notifications the NOTIFY
+   * payloads that workers received
+   */
   static async read(data: Databases, before: Snapshot, notifications: ReadonlyMap<string, string>): Promise<QueuedJob> {
     const keys = [...(await listKeyCopies(data.redis))]
       .map(([id, copy]) => ({ ...copy, name: copy.key.toString("latin1"), before: before.keys.get(id) }))
@@ -106,7 +116,10 @@ export class QueuedJob {
     return [...this.keys, ...this.tables].map(({ name }) => name);
   }
 
-  /** Drops the captured data that is not part of the job. Keeps the queue's keys or tables (`sources`), and the Redis keys with the same prefix. */
+  /**
+   * Drops the captured data that is not part of the job. Keeps the queue's keys or tables (`sources`), and the Redis
+   * keys with the same prefix.
+   */
   narrowTo(sources: readonly string[]): QueuedJob {
     const prefixes = sources.flatMap((source) => findKeyPrefix(source) ?? []);
     const keys = this.keys.filter(
@@ -129,7 +142,10 @@ export class QueuedJob {
     );
   }
 
-  /** The tables that a trigger on the queue's table (`sources`) filled when the job was enqueued. They log the queue's events, such as each delivery. */
+  /**
+   * The tables that a trigger on the queue's table (`sources`) filled when the job was enqueued. They log the queue's
+   * events, such as each delivery.
+   */
   async listEventLogs(sources: readonly string[]): Promise<string[]> {
     const queues = this.tables.filter(({ name }) => sources.includes(name));
     const code = await Promise.all(queues.map(({ database, rows }) => database.readTriggerSources(rows[0]!.table)));
@@ -141,7 +157,10 @@ export class QueuedJob {
     return this.tables.map(({ name }) => name).filter((name) => targets.includes(name.split(".").at(-1)));
   }
 
-  /** Returns a function that detects a dequeue, by listing the Redis keys from which the job was taken, and the tables that were touched. Expiring keys are ignored. */
+  /**
+   * Returns a function that detects a dequeue, by listing the Redis keys from which the job was taken, and the tables
+   * that were touched. Expiring keys are ignored.
+   */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
@@ -160,7 +179,10 @@ export class QueuedJob {
     };
   }
 
-  /** Enqueues the job again by restoring its original keys and rows. Resolves with false if a transaction has locked the job's row. */
+  /**
+   * Enqueues the job again by restoring its original keys and rows. Resolves with false if a transaction has locked the
+   * job's row.
+   */
   async put(): Promise<boolean> {
     await this.restoreKeys((key) => key);
     return await this.putRows();
@@ -203,13 +225,19 @@ export class QueuedJob {
     return (current && (await this.copyColumns(current, kept))) ?? this;
   }
 
-  /** Lists the job's row as it was enqueued, and after each commit since. Empty unless the job is a single row that still exists. */
+  /**
+   * Lists the job's row as it was enqueued, and after each commit since. Empty unless the job is a single row that
+   * still exists.
+   */
   async listRowVersions(): Promise<RowVersion[]> {
     const rows = this.tables.flatMap((table) => table.rows.filter(({ n }) => n > 0));
     return rows.length === 1 ? await this.tables[0]!.database.listVersions(rows[0]!) : [];
   }
 
-  /** Overwrites some columns of the job's row. Resolves with the changed job, or undefined if a constraint forbids the change. */
+  /**
+   * Overwrites some columns of the job's row. Resolves with the changed job, or undefined if a constraint forbids the
+   * change.
+   */
   async copyColumns(version: RowVersion, columns: readonly string[]): Promise<QueuedJob | undefined> {
     const table = this.tables[0]!;
     const row = await table.database.copyColumns(version, columns);

@@ -1,4 +1,7 @@
-/** A library's defect by which a worker connects again, and never asks for jobs. Each pattern matches a command with its first argument. */
+/**
+ * A library's defect by which a worker connects again, and never asks for jobs. Each pattern matches a command with its
+ * first argument.
+ */
 export interface ReconnectDefect {
   /** The library has connected, and is about to ask for jobs. */
   connects: RegExp;
@@ -10,7 +13,9 @@ export interface ReconnectDefect {
   advice: string;
 }
 
-/** What is known of a queue library: the meaning of its keys. Any other program is read by the types of its keys alone. */
+/**
+ * What is known of a queue library: the meaning of its keys. Any other program is read by the types of its keys alone.
+ */
 interface KnownQueue {
   name: string;
   /** The locks of its jobs. */
@@ -31,7 +36,10 @@ interface KnownQueue {
   running?: RegExp;
   /** The keys and tables in which it keeps its own books. */
   owns?: RegExp;
-  /** Only a library whose docs say that a job can run again has it: a key or a table that shows that the library is in use. */
+  /**
+   * Only a library whose docs say that a job can run again has it: a key or a table that shows that the library is in
+   * use.
+   */
   deliversAgain?: RegExp;
 
   /** Where the npm package has its Lua scripts, by the name of the package. */

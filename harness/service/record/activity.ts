@@ -12,10 +12,13 @@ export interface LockStep {
   holder?: number | undefined;
   /**
    * For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was.
-   * For `found expired`: whether only holders have read such keys, once for each grant, as they do to compare the token.
+   * For `found expired`: whether only holders have read such keys, once for each grant, as they do to compare the
+   * token.
    */
   checked?: boolean;
-  /** For `too late`: whether the holder sent another command on the key before, which may have been a failed renewal. */
+  /**
+   * For `too late`: whether the holder sent another command on the key before, which may have been a failed renewal.
+   */
   wasAccessed?: boolean;
   /** The new lease, in ms. Absent if the lock has no TTL, or it has ended. */
   leaseMs?: number | undefined;
@@ -36,7 +39,10 @@ export interface HeldLock {
 /** The work that a worker has now: a job before its effect, a job after its effect, or none. */
 export type JobState = "job" | "done job" | "none";
 
-/** What the workers of a running round have done by now. Times are ns since the start of the run, and 0 stands for never. */
+/**
+ * What the workers of a running round have done by now. Times are ns since the start of the run, and 0 stands for
+ * never.
+ */
 export class Activity {
   /** When each job last had an effect, by its name. */
   readonly done = new Map<string, number>();

@@ -1,4 +1,5 @@
-// The events of `harness app`. They are stored as events of a history, and `op` with `outcome` says which type their `detail` has.
+// The events of `harness app`. They are stored as events of a history, and `op` with `outcome` says which type their
+// `detail` has.
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -6,7 +7,10 @@ import { UsageError } from "../../core/errors.ts";
 const texts = z.array(z.string()).readonly().default([]);
 const nothing = z.object({});
 
-/** What was seen while a worker's job was stepped: its own side effect, or none. `unattributed` is only read, from stored histories. */
+/**
+ * What was seen while a worker's job was stepped: its own side effect, or none. `unattributed` is only read, from
+ * stored histories.
+ */
 const steppedEffectSchema = z.enum(["own", "unattributed", "none"]);
 export type SteppedEffect = z.infer<typeof steppedEffectSchema>;
 
@@ -77,7 +81,10 @@ const MARKS = {
     isAfterEffect: z.boolean().optional(),
     steppedEffect: steppedEffectSchema.optional(),
   }),
-  /** Only read, from stored histories. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
+  /**
+   * Only read, from stored histories. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout
+   * for which this round did not wait.
+   */
   claims: z.object({
     tables: texts,
     isQueue: z.boolean(),
@@ -119,7 +126,10 @@ const MARKS = {
   }),
   /** Workers are ended, so that silent ones must serve a probe alone. */
   retired: z.object({ workers: z.array(z.number()) }),
-  /** The wait for late jobs has ended, `elapsedMs` after the faults by the moved clock. `obstacle` says why the clock was not moved. */
+  /**
+   * The wait for late jobs has ended, `elapsedMs` after the faults by the moved clock. `obstacle` says why the clock
+   * was not moved.
+   */
   "waited-longer": z.object({ elapsedMs: z.number(), obstacle: z.string().optional(), storedIn: texts }),
   /** The run lets an hour pass in these keys. */
   "hour-passed": z.object({ kept: texts }),
@@ -129,11 +139,17 @@ const MARKS = {
   /** A process of the run had to wait for a CPU, since the last poll `WAITS_EVERY_MS` ago. */
   waited: z.object({
     waitedMs: z.number(),
-    /** For each worker, from worker 1 on: the longest wait among its processes, and that of the run if it served this worker. */
+    /**
+     * For each worker, from worker 1 on: the longest wait among its processes, and that of the run if it served this
+     * worker.
+     */
     byWorkerMs: z.array(z.number()).optional(),
   }),
   healed: nothing,
-  /** The flags and counters that have no TTL at the end. `temporary` has the patterns of those that the program removes or lets expire. */
+  /**
+   * The flags and counters that have no TTL at the end. `temporary` has the patterns of those that the program removes
+   * or lets expire.
+   */
   "lasting-keys": z.object({ keys: z.array(lastingKeySchema), temporary: texts }),
   /** How many Bull jobs each process has completed. Only a run whose effects are output lines records this. */
   acknowledged: z.object({ byProcess: z.record(z.string(), z.number()) }),

@@ -43,7 +43,10 @@ export interface ProcessEnd {
 
 type Entry = Pick<HistoryEvent, "op" | "phase"> & { [Field in keyof HistoryEvent]?: HistoryEvent[Field] | undefined };
 
-/** Turns what the program does in one round into events. Real and virtual runs both report to it, so they read a program alike. */
+/**
+ * Turns what the program does in one round into events. Real and virtual runs both report to it, so they read a program
+ * alike.
+ */
 export class Recorder {
   readonly events: AppEvent[] = [];
   readonly now: () => number;
@@ -82,7 +85,10 @@ export class Recorder {
     this.noteWorker(worker, "started", { pid: pid ?? null });
   }
 
-  /** Every end that the run has not asked for is a crash: by an error, by a signal, and also with code 0, which violates nothing. */
+  /**
+   * Every end that the run has not asked for is a crash: by an error, by a signal, and also with code 0, which violates
+   * nothing.
+   */
   noteEnd(worker: number, incarnation: number, { code, signal, error, wasAsked, lastLines }: ProcessEnd): void {
     const lastError = wasAsked ? undefined : error ? quotable(error) : findLastError(lastLines);
     const quoted = wasAsked || !this.options.quotesCrashes ? {} : { lastLines: lastLines.map(quotable) };
@@ -118,7 +124,10 @@ export class Recorder {
     this.add({ op: "deliver", phase: isGood ? "ok" : "fail", worker, incarnation: this.incarnationOf(worker), detail });
   }
 
-  /** A receiver carries out only the first request with an Idempotency-Key. So with the key of another job, a job has no effect. */
+  /**
+   * A receiver carries out only the first request with an Idempotency-Key. So with the key of another job, a job has no
+   * effect.
+   */
   noteEffect({ identity: job, text, key }: SeenEffect, worker: number): void {
     const firstJob = key === undefined ? undefined : this.jobsByKey.get(key);
     if (key !== undefined && firstJob !== undefined && firstJob !== job) {

@@ -7,7 +7,10 @@ export type SendRequest = (path: string, init: RequestInit) => Promise<Response>
 /** All cookies are stored under this one HTTPS origin, regardless of their Domain attribute. */
 const COOKIE_ORIGIN = "https://localhost";
 
-/** An HTTP client's cookies. The jar is replaceable, so that it can be reset together with the database before each test run. */
+/**
+ * An HTTP client's cookies. The jar is replaceable, so that it can be reset together with the database before each test
+ * run.
+ */
 export interface Cookies {
   jar: CookieJar;
 }

@@ -43,7 +43,10 @@ async function readExports(written: string, cwd: string, evaluate: Importer) {
   return { loaded: Object(exports) as Record<string, unknown>, member };
 }
 
-/** Loads a scenario file that accompanies `--tests` or a job. Such a file may export only `services` and `ignore`. @throws UsageError */
+/**
+ * Loads a scenario file that accompanies `--tests` or a job. Such a file may export only `services` and `ignore`.
+ * @throws UsageError
+ */
 export async function loadStubsAndIgnores(written: string, cwd: string, evaluate: Importer): Promise<StubsAndIgnores> {
   const { loaded, member = "default" } = await readExports(written, cwd, evaluate);
   const given = loaded[member] ?? (member === "default" ? { ...loaded } : undefined);

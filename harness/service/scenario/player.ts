@@ -18,7 +18,10 @@ export class ScenarioExecutor {
   readonly testbed: Testbed;
   private readonly scenario: LoadedScenario;
   private readonly cwd: string;
-  /** The errors of requests that got no response. Any other error that an action throws is a bug in the user's scenario file. */
+  /**
+   * The errors of requests that got no response. Any other error that an action throws is a bug in the user's scenario
+   * file.
+   */
   private readonly networkErrors = new WeakSet<object>();
   private readonly routes = new WeakMap<Response, string>();
   private readonly setupCookies: Cookies[] = [];
@@ -145,14 +148,20 @@ export class ScenarioExecutor {
   }
 }
 
-/** Returns the Location header without its host and ids: `https://shop.example/orders/7?error=1` becomes `/orders/*?error=*`. */
+/**
+ * Returns the Location header without its host and ids: `https://shop.example/orders/7?error=1` becomes
+ * `/orders/*?error=*`.
+ */
 const redirectPath = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")
     .replace(/[^?&=]+/g, normalizeUrlPath);
 
-/** Recognises a Response without `instanceof`, because a framework such as Hono may replace the global class in virtual time. */
+/**
+ * Recognises a Response without `instanceof`, because a framework such as Hono may replace the global class in virtual
+ * time.
+ */
 const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";
 
 const readBody = async (response: Response): Promise<unknown> =>

@@ -19,7 +19,10 @@ const TRIAL_MODES = {
   "double-callback": "double-callback",
   /** A job is delivered to a second worker while the first worker is paused in the middle of the same job. */
   redelivered: "redelivered",
-  /** A job is delivered to two workers. The second skips it as a duplicate, and the first is then killed before it finishes. */
+  /**
+   * A job is delivered to two workers. The second skips it as a duplicate, and the first is then killed before it
+   * finishes.
+   */
   "redelivered-and-killed": "redelivered-and-killed",
   /** The job is delivered again after it has finished. */
   "redelivered-afterwards": "redelivered-afterwards",
@@ -46,11 +49,20 @@ const TRIAL_MODES = {
    * duration.
    */
   "paused-alone": "paused-alone",
-  /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
+  /**
+   * The actions run sequentially, each after the previous one's background work. This gives the expected results for
+   * races.
+   */
   serial: "serial",
-  /** The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results for runs with faults. */
+  /**
+   * The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results
+   * for runs with faults.
+   */
   "serial-after-recovery": "serial-patient",
-  /** The actions run sequentially, but each starts right after the previous response, without waiting for background work. */
+  /**
+   * The actions run sequentially, but each starts right after the previous response, without waiting for background
+   * work.
+   */
   "back-to-back": "back-to-back",
   /** One action runs alone, to record its database commands and timing. */
   profiling: "watched",
@@ -71,11 +83,17 @@ export interface ScenarioTrial {
 export interface Schedule {
   trial: ScenarioTrial;
   faults: readonly CommandFault[];
-  /** The repeat number, when one test case runs several times. Each repeat sends its first request to another process, and gets other ids, random values and times. */
+  /**
+   * The repeat number, when one test case runs several times. Each repeat sends its first request to another process,
+   * and gets other ids, random values and times.
+   */
   variant?: number | undefined;
 }
 
-/** A serializable summary of a user's scenario, without its functions, because those may run in another process than the search. */
+/**
+ * A serializable summary of a user's scenario, without its functions, because those may run in another process than the
+ * search.
+ */
 export interface ScenarioOutline {
   name: string;
   actions: string[];
@@ -84,13 +102,22 @@ export interface ScenarioOutline {
   hosts: string[];
   /** The entries of `ignore` that matched a call to a default stub. */
   ignoredCalls?: string[];
-  /** If true, only race the scenario's two requests against each other. Racing each against a copy of itself is covered by other scenarios. */
+  /**
+   * If true, only race the scenario's two requests against each other. Racing each against a copy of itself is covered
+   * by other scenarios.
+   */
   isPairOnly?: boolean | undefined;
-  /** Whether this scenario can reuse a service instance that was started for another one. That requires a setup without requests, and no stubs. */
+  /**
+   * Whether this scenario can reuse a service instance that was started for another one. That requires a setup without
+   * requests, and no stubs.
+   */
   sharesStart?: boolean | undefined;
   /** The Redis keys whose values are compared, each prefixed with `key:`. */
   comparedKeys?: readonly string[] | undefined;
-  /** True if the scenario tests a queue job from `--start` or `--bullmq` instead of an HTTP request. Its only action enqueues that job. */
+  /**
+   * True if the scenario tests a queue job from `--start` or `--bullmq` instead of an HTTP request. Its only action
+   * enqueues that job.
+   */
   isJob?: boolean | undefined;
   /** True in a test of jobs if the scenario's two actions run the producer, each for a different job. */
   isJobPair?: boolean | undefined;
@@ -101,7 +128,10 @@ export interface ScenarioOutline {
 export interface RecordedRequestInfo {
   status: number;
   hasWritten: boolean;
-  /** Hints for testing likely races first: whether the request read and then wrote the same data without a lock, and how many distinct commands it sent. */
+  /**
+   * Hints for testing likely races first: whether the request read and then wrote the same data without a lock, and how
+   * many distinct commands it sent.
+   */
   priority?: { isLikelyToRace: boolean; commands: number } | undefined;
   /** For a numbered name such as `POST /orders (2)`, a sentence that identifies the test request. */
   origin?: string | undefined;
@@ -164,7 +194,10 @@ export function parseTrial(stored: readonly string[] | undefined, outlines: read
   );
 }
 
-/** Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they must stay stable. */
+/**
+ * Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they
+ * must stay stable.
+ */
 export function formatTestCaseName(
   { scenario, mode, actions, failingHost }: ScenarioTrial,
   outline: ScenarioOutline,

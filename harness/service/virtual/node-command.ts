@@ -83,7 +83,10 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
   throw refuse("has scripts that call each other");
 }
 
-/** Why a simulation cannot start this command. Undefined if it can, or the command has another flaw, which the run reports. */
+/**
+ * Why a simulation cannot start this command. Undefined if it can, or the command has another flaw, which the run
+ * reports.
+ */
 export function explainNonNode(command: readonly string[], cwd: string, given: Environment): string | undefined {
   try {
     readNodeCommand(command, cwd, given);

@@ -98,7 +98,10 @@ export class Service {
     return this.place.scene.order.schedule.trial?.[0];
   }
 
-  /** Waits until each worker listens, has reached Redis or was stopped. Resolves with false if none listens, though one must. */
+  /**
+   * Waits until each worker listens, has reached Redis or was stopped. Resolves with false if none listens, though one
+   * must.
+   */
   async awaitStart(): Promise<boolean> {
     const { plan, clock, workers } = this;
     const listens = () => workers.some(({ ports }) => ports.size > 0);
@@ -303,7 +306,10 @@ export class Service {
     return actor;
   }
 
-  /** Adds the user's variables that contain a Redis address. As in a real run, each leads to the one server and keeps its database number. */
+  /**
+   * Adds the user's variables that contain a Redis address. As in a real run, each leads to the one server and keeps
+   * its database number.
+   */
   private redirectRedis(command: readonly string[], variables: Environment): Environment {
     const { REDIS_URL: _, ...others } = variables;
     const given = "REDIS_URL" in this.plan.env ? variables : others;

@@ -1,5 +1,5 @@
-// A program that fails without any fault may have hit a bug in the simulation of Node or of a server. Starting the program once as a
-// real process shows whether the program or the simulation is at fault.
+// A program that fails without any fault may have hit a bug in the simulation of Node or of a server. Starting the
+// program once as a real process shows whether the program or the simulation is at fault.
 
 import { relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
@@ -22,14 +22,17 @@ export interface RealCheckOptions extends ProcessOwner {
   tell(text: string): void;
 }
 
-/** A crash after this much virtual time is not rechecked on real processes, because the real run would have to wait that long. */
+/**
+ * A crash after this much virtual time is not rechecked on real processes, because the real run would have to wait that
+ * long.
+ */
 const LATEST_CRASH_MS = 60_000;
 const SIMULATOR_BUG_MESSAGE =
   "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
 
 /**
- * Returns the search's result, but withholds a failure if the program's fault-free run fails in virtual time and works as a real
- * process.
+ * Returns the search's result, but withholds a failure if the program's fault-free run fails in virtual time and works
+ * as a real process.
  */
 export async function confirmStartupFailure(
   search: Promise<FaultSearchResult>,

@@ -1,5 +1,5 @@
-// Selects the few timeline entries that a report shows for a violation. Each entry is scored by its kind, its distance from a fault,
-// and whether it touches the keys or the job involved. Idle polling and repeated lines are dropped.
+// Selects the few timeline entries that a report shows for a violation. Each entry is scored by its kind, its distance
+// from a fault, and whether it touches the keys or the job involved. Idle polling and repeated lines are dropped.
 
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
@@ -24,8 +24,8 @@ const MAX_ALIKE = { faults: 3, lines: 2 };
 const ERROR_LINE_PATTERN = /error|fail|cannot|refused/i;
 
 /**
- * Commands that may write but have no `write` flag in Redis: scripts, HTTP methods and SQL verbs. A timeline shortens SQL to `INSERT
- * orders`, which `isSqlWrite` does not recognize.
+ * Commands that may write but have no `write` flag in Redis: scripts, HTTP methods and SQL verbs. A timeline shortens
+ * SQL to `INSERT orders`, which `isSqlWrite` does not recognize.
  */
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|merge|commit|rollback)$/;
 const EMPTY_REPLY = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
@@ -47,7 +47,10 @@ const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   command: 1.5,
 };
 
-/** Finds the timeline entry just before each fault or violation, and each process's first entries after a fault has hit it. */
+/**
+ * Finds the timeline entry just before each fault or violation, and each process's first entries after a fault has hit
+ * it.
+ */
 function findDecisive(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry | undefined> {
   const decisive = new Set<RecordedTimelineEntry | undefined>();
   const rowsLeft = new Map<string, number>();
@@ -79,7 +82,8 @@ function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const recent = new Map<string, RecordedTimelineEntry[]>();
   for (const entry of ofProcesses.filter((one) => !isLibraryEntry(one))) {
     const before = recent.get(entry.process) ?? [];
-    // A wrong value may have been computed from another key, so also include the keys that were read just before the write.
+    // A wrong value may have been computed from another key, so also include the keys that were read just before the
+    // write.
     if (isWrite(entry) && entry.touches?.some((key) => ofViolation.has(key)))
       for (const key of before.flatMap((one) => (isWrite(one) ? [] : (one.touches ?? [])))) subjects.add(key);
     recent.set(entry.process, [...before, entry].slice(-SOURCE_ROWS));
@@ -93,7 +97,10 @@ function countBy(entries: readonly RecordedTimelineEntry[], name: (entry: Record
   return (entry: RecordedTimelineEntry): number => counts.get(name(entry)) ?? 0;
 }
 
-/** Finds the timeline entries of idle polling: commands with empty replies, a library's blocking reads, and their delayed replies. */
+/**
+ * Finds the timeline entries of idle polling: commands with empty replies, a library's blocking reads, and their
+ * delayed replies.
+ */
 function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry> {
   const waitsOfLibraries = new Set(
     entries.filter((one) => isLibraryEntry(one) && BLOCKING_REDIS_COMMAND.test(one.text)).map(({ text }) => text),
@@ -123,15 +130,15 @@ function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): R
 }
 
 /**
- * Score bonuses for choosing timeline entries. `OWN_JOB` is for an entry that names the failed job, and `NEW_LINE` for a log line
- * unlike any that was printed before the first fault.
+ * Score bonuses for choosing timeline entries. `OWN_JOB` is for an entry that names the failed job, and `NEW_LINE` for
+ * a log line unlike any that was printed before the first fault.
  */
 const OWN_JOB = 12;
 const NEW_LINE = 10;
 
 /**
- * Classifies timeline entries as naming the failed job (`own`) or another job (`other`). A numeric job id is ambiguous, so it matches
- * only within a key, a path or a name, or as the last word.
+ * Classifies timeline entries as naming the failed job (`own`) or another job (`other`). A numeric job id is ambiguous,
+ * so it matches only within a key, a path or a name, or as the last word.
  */
 function classifyByJob(
   entries: readonly RecordedTimelineEntry[],
@@ -156,14 +163,16 @@ function classifyByJob(
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
-  // If no timeline entry names the failed job, the program has its own job ids. Entries that seem to name other jobs are coincidences.
+  // If no timeline entry names the failed job, the program has its own job ids. Entries that seem to name other jobs
+  // are coincidences.
   return [...sorted.values()].includes("own") ? sorted : new Map();
 }
 
 /**
- * Selects the timeline entries that best explain a violation: the faults, the violation, commands on the affected keys, and each
- * process's reaction to its fault. Writes rank above reads, the user's calls above a library's, and rare entries or those near a fault
- * above the rest. If the violation concerns one job, entries that name that job rank first, and entries about other jobs are omitted.
+ * Selects the timeline entries that best explain a violation: the faults, the violation, commands on the affected keys,
+ * and each process's reaction to its fault. Writes rank above reads, the user's calls above a library's, and rare
+ * entries or those near a fault above the rest. If the violation concerns one job, entries that name that job rank
+ * first, and entries about other jobs are omitted.
  */
 export function excerptOf(
   all: readonly RecordedTimelineEntry[],
@@ -181,7 +190,8 @@ export function excerptOf(
 }
 
 /**
- * Attaches a slow reply to its command's timeline entry. A slow reply is recorded as a separate entry, which the excerpt may omit.
+ * Attaches a slow reply to its command's timeline entry. A slow reply is recorded as a separate entry, which the
+ * excerpt may omit.
  * @param omitted the entries between the command and the next one that is shown
  */
 function withSlowReply(entry: RecordedTimelineEntry, omitted: readonly RecordedTimelineEntry[]): RecordedTimelineEntry {

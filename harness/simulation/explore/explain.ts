@@ -13,7 +13,10 @@ import { excerptOf } from "./excerpt.ts";
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
   skipHelperStackFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
 
-/** Builds a report's explanation of a violation: the injected faults, a timeline excerpt, and the source code behind them. */
+/**
+ * Builds a report's explanation of a violation: the injected faults, a timeline excerpt, and the source code behind
+ * them.
+ */
 export function explainViolation(
   { property, message, place, jobs, span, subjects }: Violation,
   timeline: RecordedTimeline,

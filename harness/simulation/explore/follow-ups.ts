@@ -1,5 +1,5 @@
-// Extra fault schedules beyond those of the search strategy: faults under a simulation's alternative workloads, and one fault injected
-// repeatedly to expose a resource leak.
+// Extra fault schedules beyond those of the search strategy: faults under a simulation's alternative workloads, and one
+// fault injected repeatedly to expose a resource leak.
 
 import {
   type CommandFault,
@@ -14,7 +14,10 @@ import type { ScheduleRunResult } from "../../search/observed.ts";
 import { selectForShard } from "../../search/split.ts";
 import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 
-/** How often a fault is repeated to exhaust a leaking connection pool. Pools default to 10 connections, and seldom exceed 20. */
+/**
+ * How often a fault is repeated to exhaust a leaking connection pool. Pools default to 10 connections, and seldom
+ * exceed 20.
+ */
 export const MAX_FAULT_REPEATS = 25;
 /** Many different faults can cause the same leak. At most this many of them are tested with repeated injection. */
 const MAX_REPEATED_FAULTS_PER_LEAK = 2;
@@ -72,8 +75,8 @@ export class FollowUps {
         asked.map((schedule) => ({ seed, ...schedule })),
       ),
     );
-    // A pool client that is never released after a connection error is invisible to the server. So always repeat `postgres-close`, to
-    // see whether the pool runs dry.
+    // A pool client that is never released after a connection error is invisible to the server. So always repeat
+    // `postgres-close`, to see whether the pool runs dry.
     const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
     const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MAX_FAULT_REPEATS }] }));
     this.add(this.later, selectForShard(shard, repeated));
@@ -91,7 +94,10 @@ export class FollowUps {
     return this.urgent.shift() ?? (isFirstPassOver ? this.later.shift() : undefined);
   }
 
-  /** Examines a finished schedule, and queues follow-up schedules for any new workload or leaked resource that it reveals. */
+  /**
+   * Examines a finished schedule, and queues follow-up schedules for any new workload or leaked resource that it
+   * reveals.
+   */
   learn(schedule: FaultSchedule, run: ScheduleRunResult): void {
     if (this.drawn.has(schedule)) this.left -= 1;
     const isSound = !run.violation && !run.passedOver && run.gap === undefined;
@@ -167,8 +173,8 @@ export class FollowUps {
 }
 
 /**
- * Counts a schedule's fault injections, including repetitions. A delay with `meanwhile` does not count, because it only lets an
- * ordinary event, such as adding a job, race with the delayed command.
+ * Counts a schedule's fault injections, including repetitions. A delay with `meanwhile` does not count, because it only
+ * lets an ordinary event, such as adding a job, race with the delayed command.
  */
 export const countInjections = ({ faults }: FaultSchedule): number =>
   faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

@@ -20,7 +20,10 @@ type Merged = Required<
   assumptions?: SimulationResult["assumptions"];
 };
 
-/** Merges the results of a sharded search. Pass each shard once, starting with the shard whose counterexample is to be shown. */
+/**
+ * Merges the results of a sharded search. Pass each shard once, starting with the shard whose counterexample is to be
+ * shown.
+ */
 export function mergeSearches(parts: readonly SimulationResult[]): Merged {
   const schedules = sum(parts, (part) => part.schedules);
   const properties = mergeTables(parts);
@@ -66,8 +69,8 @@ const dropRepeats = <Item>(items: readonly Item[], name: (item: Item) => string)
   [...Map.groupBy(items, name).values()].map((same) => same[0]!);
 
 /**
- * Merges the shards' property results. A property that one shard could not test stays untested, even if it passed in the others. If
- * any property is violated, none is reported as passed.
+ * Merges the shards' property results. A property that one shard could not test stays untested, even if it passed in
+ * the others. If any property is violated, none is reported as passed.
  */
 function mergeTables(parts: readonly SimulationResult[]): Property[] {
   const all = parts.flatMap(({ properties = [] }) => properties);
@@ -94,7 +97,10 @@ const OTHER_CODE =
 const agree = (parts: readonly SimulationResult[]): boolean =>
   new Set(parts.flatMap(({ share }) => share?.fingerprint ?? [])).size <= 1;
 
-/** Merges the shards' fault coverage. A command counts as covered only if every shard has run its share of that command's faults. */
+/**
+ * Merges the shards' fault coverage. A command counts as covered only if every shard has run its share of that
+ * command's faults.
+ */
 function mergeCovered(parts: readonly SimulationResult[]): SimulationResult["covered"] {
   const [{ covered, shard }] = parts as [SimulationResult];
   if (!covered) return undefined;

@@ -1,5 +1,5 @@
-// Selects the timeline excerpt for a scenario's finding: the reads and writes of the corrupted data. Log lines are omitted to leave
-// room for them.
+// Selects the timeline excerpt for a scenario's finding: the reads and writes of the corrupted data. Log lines are
+// omitted to leave room for them.
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Violation } from "../../search/properties.ts";
 import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
@@ -17,15 +17,15 @@ export function chooseRaceEntries(
 ): Set<RecordedTimelineEntry> {
   const isFault = ({ kind, fault }: RecordedTimelineEntry) => kind === "fault" || fault !== undefined;
   const central = [...harmed, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)];
-  // An empty table or key name is a wildcard for whatever a script or trigger touches. Drop such wildcards if the corrupted data is
-  // known, because they would match unrelated queue traffic.
+  // An empty table or key name is a wildcard for whatever a script or trigger touches. Drop such wildcards if the
+  // corrupted data is known, because they would match unrelated queue traffic.
   const further = harmed.length > 0 ? written.filter(Boolean) : written;
   const isAbout = ({ touches = [] }: RecordedTimelineEntry, names: readonly string[]) =>
     touches.some((touched) =>
       ["", touched, touched.split(".").at(-1)!, replaceIdsWithWildcards(touched)].some((name) => names.includes(name)),
     );
-  // Queue libraries also use Redis transactions, so a transaction's end is relevant only if the previous command touched the affected
-  // data.
+  // Queue libraries also use Redis transactions, so a transaction's end is relevant only if the previous command
+  // touched the affected data.
   const followsSubject = (entry: RecordedTimelineEntry) => {
     const before = entries
       .slice(0, entries.indexOf(entry))

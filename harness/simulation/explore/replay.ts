@@ -44,8 +44,8 @@ export interface Debugging {
 
 /**
  * Runs one schedule in a process that waits for a debugger.
- * @param first an earlier run of the schedule. It supplies the breakpoints, because the call that a fault hits is known only
- * afterwards
+ * @param first an earlier run of the schedule. It supplies the breakpoints, because the call that a fault hits is known
+ * only afterwards
  */
 export async function runDebugged(
   simulation: SimulationRef,
@@ -57,8 +57,8 @@ export async function runDebugged(
   const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
   if (stopsAt?.length === 0)
     tell("No fault is injected in this run, so --break has nowhere to stop. Set a breakpoint.");
-  // Pass a copy of `simulation`, because simulations that have stalled before are remembered by object identity. They run with a step
-  // and CPU limit, which would interfere with debugging.
+  // Pass a copy of `simulation`, because simulations that have stalled before are remembered by object identity. They
+  // run with a step and CPU limit, which would interfere with debugging.
   const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
   try {
     await process.awaitDebugger(port, (url) =>

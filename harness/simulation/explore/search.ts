@@ -1,6 +1,7 @@
-// The fault search of a simulation. It runs once without faults to record the commands, then distributes fault schedules over child
-// processes. Each new violation is shrunk, and confirmed in a fresh process. If nothing fails, a last check verifies that runs are
-// deterministic. For speed, simulated processes share loaded packages. If that changes a result, the search restarts without sharing.
+// The fault search of a simulation. It runs once without faults to record the commands, then distributes fault
+// schedules over child processes. Each new violation is shrunk, and confirmed in a fresh process. If nothing fails, a
+// last check verifies that runs are deterministic. For speed, simulated processes share loaded packages. If that
+// changes a result, the search restarts without sharing.
 
 import { availableParallelism } from "node:os";
 import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
@@ -42,7 +43,10 @@ import { asShard } from "./shard.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
 export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
-  /** The search extends its default time limit until it has run this many schedules. If it still runs fewer, its result says so. */
+  /**
+   * The search extends its default time limit until it has run this many schedules. If it still runs fewer, its result
+   * says so.
+   */
   minSchedules?: number | undefined;
   /** Replaces the fault search if the first run shows that the simulation defines scenarios. */
   searchScenarios?(
@@ -60,7 +64,10 @@ interface BegunSearch {
   tally: SearchResultAggregator;
 }
 
-/** The CPU time limit, unless `--time` is given, for the search's first pass, which injects each fault at one command of each kind. */
+/**
+ * The CPU time limit, unless `--time` is given, for the search's first pass, which injects each fault at one command of
+ * each kind.
+ */
 const LONGEST_FIRST_PASS_MS = 300_000;
 /** The CPU time limit for one schedule with faults, unless `--time` is given. */
 const LONGEST_SCHEDULE_MS = 120_000;
@@ -72,7 +79,9 @@ const MIN_SCHEDULE_CPU_MS = 1_000;
 const MAX_LEAK_WARNINGS = 3;
 const DETERMINISTIC = "the same schedule gives the same run";
 
-/** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
+/**
+ * Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process.
+ */
 export async function searchSimulation(
   simulation: SimulationRef,
   options: SimulationSearchOptions,
@@ -98,7 +107,10 @@ interface Found {
 }
 
 class Search {
-  /** Set if sharing loaded packages between simulated processes changed a run's result. The search must then restart without sharing. */
+  /**
+   * Set if sharing loaded packages between simulated processes changed a run's result. The search must then restart
+   * without sharing.
+   */
   needsFreshPackages = false;
   private readonly tally = new SearchResultAggregator();
   private readonly leftOut: string[] = [];
@@ -165,7 +177,8 @@ class Search {
       struck: tally.struck,
       passedOver: this.known.passedOver,
       confirmed,
-      // If a service's fault-free run was inconclusive, attach the timeline, which is the user's only clue to the cause.
+      // If a service's fault-free run was inconclusive, attach the timeline, which is the user's only clue to the
+      // cause.
       ...(plain.loads &&
         plain.gap !== undefined &&
         !plain.isOutOfTime && { timeline: (await this.recorded(faultFree, this.first)).timeline }),
@@ -288,7 +301,10 @@ class Search {
     return conclude();
   }
 
-  /** Builds a warning for each leaked resource that no finding already covers, with the source lines of the faults that cause the leak. */
+  /**
+   * Builds a warning for each leaked resource that no finding already covers, with the source lines of the faults that
+   * cause the leak.
+   */
   private async describeResidues(): Promise<Warning[]> {
     const { cwd = process.cwd() } = this.options;
     const warnings: Warning[] = [];
@@ -310,8 +326,9 @@ class Search {
   }
 
   /**
-   * Reruns a schedule that stopped at a violation which the search has meanwhile reported for an earlier schedule. The rerun continues
-   * past that violation, as it would on one core. Otherwise the result would depend on the number of cores.
+   * Reruns a schedule that stopped at a violation which the search has meanwhile reported for an earlier schedule. The
+   * rerun continues past that violation, as it would on one core. Otherwise the result would depend on the number of
+   * cores.
    */
   private async rerunIfOutdated(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
     const isOutdated = this.options.goesOn && this.known.isOutdated(run);
@@ -375,8 +392,8 @@ class Search {
   }
 
   /**
-   * Filters out a violation that occurs only when Redis loses an acknowledged write, which no client can prevent. The first such
-   * violation of each property is recorded as "not guaranteed".
+   * Filters out a violation that occurs only when Redis loses an acknowledged write, which no client can prevent. The
+   * first such violation of each property is recorded as "not guaranteed".
    */
   private async unlessLimit(found: Found): Promise<Found | undefined> {
     const { schedule } = found;
@@ -399,8 +416,8 @@ class Search {
   }
 
   /**
-   * Records a busy loop that stops when its faults end as "not guaranteed". Such runs are slow, so if a single fault causes the loop,
-   * later schedules use only short durations of that fault.
+   * Records a busy loop that stops when its faults end as "not guaranteed". Such runs are slow, so if a single fault
+   * causes the loop, later schedules use only short durations of that fault.
    */
   private async noteLoop(schedule: FaultSchedule, violation: Violation): Promise<void> {
     const isKnown = (names: readonly string[]) =>
@@ -428,7 +445,8 @@ class Search {
       const { onProgress, timeMs } = this.options;
       onProgress?.({ phase: "shrinking", schedules: this.tally.schedules, cpuMs: 0, budget: { timeMs } });
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
-      // Shrinking must preserve the violation. In particular, an endless busy loop must not shrink to one that ends with its fault.
+      // Shrinking must preserve the violation. In particular, an endless busy loop must not shrink to one that ends
+      // with its fault.
       const isSame =
         violation?.property === found.violation.property &&
         violation.kind === found.violation.kind &&
@@ -453,8 +471,8 @@ class Search {
     const { violation, timeline } = run;
     if (violation) {
       const isBusy = violation.property === NO_BUSY_LOOP;
-      // Rerun with slower timing, to see whether the violation needs exact timing. Skip this for the default fault-free run, which may
-      // be long.
+      // Rerun with slower timing, to see whether the violation needs exact timing. Skip this for the default fault-free
+      // run, which may be long.
       const slower =
         !isBusy && (schedule.faults.length > 0 || schedule.startMs !== undefined)
           ? await this.runIn(this.first, schedule, { follows: timeline.order })
@@ -486,8 +504,8 @@ class Search {
   }
 
   /**
-   * Runs a schedule in two processes with freshly loaded packages, and checks that both runs match each other and the search's earlier
-   * run.
+   * Runs a schedule in two processes with freshly loaded packages, and checks that both runs match each other and the
+   * search's earlier run.
    */
   private async checkDeterminism(schedule: FaultSchedule, searched: ScheduleRunResult): Promise<void> {
     const [one, other] = await Promise.all([
@@ -523,22 +541,25 @@ const KEEPS_STATE =
   "The code keeps state from one schedule to the next, for example in a Node core module or a built-in object.";
 
 /**
- * Returns the request options that make an alternative workload's fault-free run record its commands, so that later schedules can
- * target faults at them. Returns undefined for any other schedule.
+ * Returns the request options that make an alternative workload's fault-free run record its commands, so that later
+ * schedules can target faults at them. Returns undefined for any other schedule.
  */
 const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "keeps"> | undefined =>
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 
 /**
- * Orders violations for the report: those that need no fault first, then by severity, then by the fewest faults, as the likeliest to
- * happen.
+ * Orders violations for the report: those that need no fault first, then by severity, then by the fewest faults, as the
+ * likeliest to happen.
  */
 const compareSeverity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
   Math.sign(countInjections(one.schedule)) - Math.sign(countInjections(other.schedule)) ||
   (one.violation.rank ?? 0) - (other.violation.rank ?? 0) ||
   countInjections(one.schedule) - countInjections(other.schedule);
 
-/** Lists the faults to inject by default. Drops `wanted` faults for servers that the program never uses, unless that would leave none. */
+/**
+ * Lists the faults to inject by default. Drops `wanted` faults for servers that the program never uses, unless that
+ * would leave none.
+ */
 function listDefaultFaults(
   wanted: readonly CommandFaultName[] | undefined,
   plain: VirtualRun,

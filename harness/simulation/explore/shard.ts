@@ -10,8 +10,8 @@ import type { VirtualRun } from "../virtual/runner.ts";
 type Claims = Pick<FaultSearchResult, "properties" | "leftOut" | "schedules" | "covered">;
 
 /**
- * Restricts a search result to what a single shard can prove. Whether each expected situation occurred, and whether each command got
- * every fault, is decided when the shards are merged.
+ * Restricts a search result to what a single shard can prove. Whether each expected situation occurred, and whether
+ * each command got every fault, is decided when the shards are merged.
  * @param plain the run without faults
  */
 export function asShard(

@@ -23,13 +23,15 @@ export interface SimulationProcess {
 }
 
 /**
- * An event is suspected of never ending once it uses this much CPU time, plus twice the longest run so far. That only triggers a rerun
- * that counts steps, and decides no verdict.
+ * An event is suspected of never ending once it uses this much CPU time, plus twice the longest run so far. That only
+ * triggers a rerun that counts steps, and decides no verdict.
  */
 const STALL_THRESHOLD_MS = 1_500;
 /** The stall threshold for a process's first run, which may load all packages within one event. */
 const FIRST_RUN_STALL_THRESHOLD_MS = 10_000;
-/** The watchdog's limit while a stalled event is rerun with step counting. The step limit ends the event much sooner. */
+/**
+ * The watchdog's limit while a stalled event is rerun with step counting. The step limit ends the event much sooner.
+ */
 const EXAMINED_MS = 120_000;
 
 /** The simulations in which an event never ended. Their later schedules run with step counting from the start. */
@@ -107,7 +109,8 @@ function learnSecretsOfRun(run: VirtualRun): VirtualRun {
 }
 
 /**
- * Whether the child process ran out of memory. An endless loop may fill the heap before the watchdog notices it, and V8 then aborts.
+ * Whether the child process ran out of memory. An endless loop may fill the heap before the watchdog notices it, and V8
+ * then aborts.
  */
 const isOutOfMemory = (error: unknown): boolean => error instanceof Error && error.message.endsWith("ended (SIGABRT)");
 

@@ -1,6 +1,9 @@
 import { Opaque } from "../time/opaque.ts";
 
-/** What the simulated handles of sockets and servers share: as in Node, an active one keeps its process alive, unless `unref` was called. */
+/**
+ * What the simulated handles of sockets and servers share: as in Node, an active one keeps its process alive, unless
+ * `unref` was called.
+ */
 export abstract class Handle extends Opaque {
   private isReferenced = true;
   private holdsOpen = false;

@@ -12,8 +12,8 @@ export function findAddress(host: string): string | undefined {
 }
 
 /**
- * Derives a stub host's IP address from its name, so that all processes agree on it. No real server uses the reserved range
- * 240.0.0.0/8.
+ * Derives a stub host's IP address from its name, so that all processes agree on it. No real server uses the reserved
+ * range 240.0.0.0/8.
  */
 export function makeStubAddress(host: string): string {
   if (host === "localhost") return LOOPBACK;

@@ -53,8 +53,8 @@ export class VirtualNetwork extends Opaque {
   }
 
   /**
-   * Delivers a packet by calling `arrive` in the process `to` after a random delay. Packets in one direction of a connection stay in
-   * order.
+   * Delivers a packet by calling `arrive` in the process `to` after a random delay. Packets in one direction of a
+   * connection stay in order.
    */
   send(way: PacketOrder, to: VirtualProcess, arrive: () => void): void {
     const tookNs = MIN_DELAY_NS + Math.floor(this.random() * VARIED_DELAY_NS);
@@ -87,12 +87,17 @@ export class VirtualNetwork extends Opaque {
   }
 }
 
-/** One direction of a connection. It stores the last packet's arrival time, so that later packets cannot overtake it. */
+/**
+ * One direction of a connection. It stores the last packet's arrival time, so that later packets cannot overtake it.
+ */
 export interface PacketOrder {
   lastNs: number;
 }
 
-/** The shortest delay of a packet between two processes of a machine: through the loopback interface and two event loops. */
+/**
+ * The shortest delay of a packet between two processes of a machine: through the loopback interface and two event
+ * loops.
+ */
 const MIN_DELAY_NS = 30_000;
 
 const VARIED_DELAY_NS = 70_000;

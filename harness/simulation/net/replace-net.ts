@@ -6,8 +6,8 @@ import { currentSimulation } from "../time/current-simulation.ts";
 import { ServerHandle } from "./server-handle.ts";
 import { findHandle, findSymbol, type OwnedSocket, SocketHandle } from "./sockets.ts";
 
-// Patches `node:net` for virtual time. Node's own Socket and Server classes are kept, but get simulated handles and timers instead of
-// native ones.
+// Patches `node:net` for virtual time. Node's own Socket and Server classes are kept, but get simulated handles and
+// timers instead of native ones.
 
 const LOOPBACK = "127.0.0.1";
 const TIMER = findSymbol(new net.Socket(), "timeout");
@@ -39,7 +39,10 @@ export function replaceNet(): void {
   replace(tls, "TLSSocket", ([socket], real) => (findHandle(Object(socket)) ? refuseCall("tls.TLSSocket") : real()));
 }
 
-/** Resolves every host name to loopback. The simulated network routes by the original name, so the address does not matter. */
+/**
+ * Resolves every host name to loopback. The simulated network routes by the original name, so the address does not
+ * matter.
+ */
 const lookUpAnything: net.LookupFunction = (_host, _options, done) => process.nextTick(done, null, LOOPBACK, 4);
 
 function replaceConnect(): void {
@@ -51,7 +54,8 @@ function replaceConnect(): void {
     if (!isNew && !findHandle(socket)) refuseCall("connect of a real socket");
     const handle = findHandle(socket) ?? new SocketHandle();
     if (isNew) Reflect.get(socket, SET_HANDLE).call(socket, handle);
-    // Override `lookup` and `autoSelectFamily`, but pass on a value of the wrong type, so that Node throws its usual error.
+    // Override `lookup` and `autoSelectFamily`, but pass on a value of the wrong type, so that Node throws its usual
+    // error.
     const to = {
       path,
       lookup: lookup == null || typeof lookup === "function" ? lookUpAnything : lookup,
@@ -74,8 +78,8 @@ function replaceConnect(): void {
 }
 
 /**
- * Routes socket writes to the simulated handle. Node's `_writeGeneric` cannot be reused, because it reads each write's result from
- * native memory.
+ * Routes socket writes to the simulated handle. Node's `_writeGeneric` cannot be reused, because it reads each write's
+ * result from native memory.
  */
 function replaceWrite(): void {
   const { _writeGeneric: write } = prototype;

@@ -6,7 +6,10 @@ import type { Listener, VirtualEndpoint, VirtualNetwork } from "./network.ts";
 import { findErrno, SocketHandle, toAddressInfo } from "./sockets.ts";
 
 const EVERY_ADDRESS = /^(0\.0\.0\.0|::)$/;
-/** The listening servers of each process. Each process simulates a separate machine, so ports conflict only within a process. */
+/**
+ * The listening servers of each process. Each process simulates a separate machine, so ports conflict only within a
+ * process.
+ */
 const listeningIn = new WeakMap<VirtualProcess, Set<ServerHandle>>();
 
 /** Takes the place of the native handle of a `net.Server`. */
@@ -14,7 +17,10 @@ export class ServerHandle extends Handle implements Listener {
   readonly process: VirtualProcess;
   /** The callback that `net.Server` assigns. It wraps an accepted handle in a socket, and emits `connection`. */
   onconnection!: (status: number, client: SocketHandle) => void;
-  /** Fills in the server's address and port. Undefined for a Unix socket, which makes `server.address()` return the path. */
+  /**
+   * Fills in the server's address and port. Undefined for a Unix socket, which makes `server.address()` return the
+   * path.
+   */
   readonly getsockname: ((result: object) => number) | undefined;
   private readonly network: VirtualNetwork;
   private readonly context = new AsyncResource("TCPSERVERWRAP");

@@ -7,7 +7,8 @@ import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
 import type { PacketOrder, VirtualEndpoint, VirtualNetwork } from "./network.ts";
 
-// A simulated socket is Node's own `net.Socket`, with its native handle replaced by a `SocketHandle`. See `replace-net.ts`.
+// A simulated socket is Node's own `net.Socket`, with its native handle replaced by a `SocketHandle`. See
+// `replace-net.ts`.
 
 /** Finds a member that Node keeps under a private symbol. */
 export function findSymbol(owner: object, description: string): symbol {
@@ -19,7 +20,8 @@ export function findSymbol(owner: object, description: string): symbol {
 
 const sample = new net.Socket();
 /**
- * The private symbols behind the socket option `onread`, which reads into the caller's buffer instead of allocating one per packet.
+ * The private symbols behind the socket option `onread`, which reads into the caller's buffer instead of allocating one
+ * per packet.
  */
 const ONREAD = {
   buffer: findSymbol(sample, "kBuffer"),
@@ -35,8 +37,8 @@ const errnos = new Map([...getSystemErrorMap()].map(([errno, [code]]) => [code, 
 export const findErrno = (code: string): number => errnos.get(code)!;
 
 /**
- * The approximate size of the kernel's buffers for one connection. Once they are full, a write completes only when the peer has read
- * its bytes.
+ * The approximate size of the kernel's buffers for one connection. Once they are full, a write completes only when the
+ * peer has read its bytes.
  */
 const SEND_BUFFER_BYTES = 2 ** 21;
 
@@ -64,8 +66,8 @@ export function findHandle(socket: object): SocketHandle | undefined {
 }
 
 /**
- * One end of a simulated connection, which replaces a `net.Socket`'s native handle. The peer calls the `VirtualEndpoint` methods, and Node calls
- * the native handle's methods, such as `connect` and `shutdown`.
+ * One end of a simulated connection, which replaces a `net.Socket`'s native handle. The peer calls the
+ * `VirtualEndpoint` methods, and Node calls the native handle's methods, such as `connect` and `shutdown`.
  */
 export class SocketHandle extends Handle implements VirtualEndpoint {
   readonly process: VirtualProcess;
@@ -85,13 +87,19 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
   /** Packets that arrived while the socket was paused. Null marks the end of the stream. */
   private readonly unread: (Buffer | null)[] = [];
   private readonly waitingForRead: (() => void)[] = [];
-  /** The async context for socket events, so that they see the `AsyncLocalStorage` values from when the connection was opened. */
+  /**
+   * The async context for socket events, so that they see the `AsyncLocalStorage` values from when the connection was
+   * opened.
+   */
   private context = new AsyncResource("TCPWRAP");
   private localAddress: string;
   private remote: AddressInfo | undefined;
   private request: ConnectRequest | undefined;
   private peer: VirtualEndpoint | undefined;
-  /** The written bytes that the peer may not have read yet, for backpressure. `bytesArrived` counts those that have reached the peer. */
+  /**
+   * The written bytes that the peer may not have read yet, for backpressure. `bytesArrived` counts those that have
+   * reached the peer.
+   */
   private bytesUnderWay = 0;
   private bytesArrived = 0;
   private isConnecting = false;
@@ -230,7 +238,8 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
 
   /** Sends bytes to the peer. The buffer is not copied, so the caller must not modify it afterwards. */
   write(bytes: Buffer, done: () => void): void {
-    // Drop writes from an exited process. The simulated `process.exit` throws, so `catch` and `finally` blocks may still run.
+    // Drop writes from an exited process. The simulated `process.exit` throws, so `catch` and `finally` blocks may
+    // still run.
     if (this.process.state === "ended") return;
     this.bytesWritten += bytes.length;
     this.bytesUnderWay += bytes.length;
@@ -285,8 +294,8 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
   }
 
   /**
-   * Called by `net.Socket` a few ticks after `dial`, once the address is validated and resolved. `port` is undefined for a Unix
-   * socket.
+   * Called by `net.Socket` a few ticks after `dial`, once the address is validated and resolved. `port` is undefined
+   * for a Unix socket.
    */
   connect(request: ConnectRequest, address: string, port?: number): number {
     this.request = request;
@@ -334,8 +343,8 @@ export class SocketHandle extends Handle implements VirtualEndpoint {
     this.releaseWriter();
     this.process.onEnd.delete(this.processEnded);
     this.noteActivity();
-    // Node emits `close` after the immediates of this turn of the event loop. The second hop also lets those run that are scheduled
-    // later in this turn, such as the write with which node-redis sends a new command.
+    // Node emits `close` after the immediates of this turn of the event loop. The second hop also lets those run that
+    // are scheduled later in this turn, such as the write with which node-redis sends a new command.
     if (done) new Immediate(() => new Immediate(done, []), []);
   }
 

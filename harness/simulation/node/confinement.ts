@@ -15,7 +15,9 @@ export interface Confinement {
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value>;
 }
 
-/** The active policy for patched Node APIs. It defaults to virtual time, and real processes override it with `confine`. */
+/**
+ * The active policy for patched Node APIs. It defaults to virtual time, and real processes override it with `confine`.
+ */
 export const confinement: Confinement = {
   isHarness: () => currentSimulation().time.current.name === ORCHESTRATOR,
   giveUp: (error) => currentSimulation().time.fail(error),

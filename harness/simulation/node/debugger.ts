@@ -22,12 +22,12 @@ const TIME = "holdfast.time";
 let session: Session | undefined;
 
 /**
- * Sets a conditional breakpoint at each call site, which fires only during the given simulation event. The attached debugger then
- * stops in the code under test, just before the call.
+ * Sets a conditional breakpoint at each call site, which fires only during the given simulation event. The attached
+ * debugger then stops in the code under test, just before the call.
  */
 export function stopAt(stops: readonly Breakpoint[], time: VirtualTime): void {
-  // Breakpoint conditions run in the user's scope, which has a separate `globalThis`. So expose the clock on the shared `Symbol`
-  // instead.
+  // Breakpoint conditions run in the user's scope, which has a separate `globalThis`. So expose the clock on the shared
+  // `Symbol` instead.
   Reflect.set(Symbol, Symbol.for(TIME), time);
   session?.disconnect();
   session = new (process.getBuiltinModule("node:inspector").Session)();

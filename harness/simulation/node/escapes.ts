@@ -17,8 +17,8 @@ import { digest, isDeterministicSignature, sign, usesRandomPadding, verify } fro
 type Call = (...args: unknown[]) => unknown;
 
 /**
- * Patches every Node API that uses another thread, another process or the real network, so that it runs on this thread or throws.
- * Virtual time does not wait for such work, so every timeout would fire before the result arrived.
+ * Patches every Node API that uses another thread, another process or the real network, so that it runs on this thread
+ * or throws. Virtual time does not wait for such work, so every timeout would fire before the result arrived.
  */
 export function closeEscapes(options?: EscapeOptions): void {
   usualAdvice = options?.advice ?? usualAdvice;
@@ -46,8 +46,8 @@ let usualAdvice = "Run it on real processes: without --virtual";
 export const DNS_QUERIES = /^(lookup|resolve|reverse)/;
 
 /**
- * The Node functions that cannot be simulated, by module. They include the `crypto` functions that generate primes, or keys that
- * `seeded-keys.ts` does not support, because OpenSSL's random source cannot be seeded.
+ * The Node functions that cannot be simulated, by module. They include the `crypto` functions that generate primes, or
+ * keys that `seeded-keys.ts` does not support, because OpenSSL's random source cannot be seeded.
  */
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
@@ -89,13 +89,14 @@ function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): voi
 }
 
 /**
- * Blocks `Atomics.wait` and `waitAsync`, which wait in real time, possibly forever. Calls from Node itself are allowed, because module
- * hooks need them.
+ * Blocks `Atomics.wait` and `waitAsync`, which wait in real time, possibly forever. Calls from Node itself are allowed,
+ * because module hooks need them.
  */
 function refuseWaits(): void {
   for (const name of ["wait", "waitAsync"]) {
     replace(Atomics, name, (_, real) => {
-      // Find the caller in the stack. Skip the first two frames, which are this function and the proxy that `replace` created.
+      // Find the caller in the stack. Skip the first two frames, which are this function and the proxy that `replace`
+      // created.
       const caller = new Error().stack?.split("\n")[3] ?? "node:";
       return caller.includes("node:") ? real() : onlyForHarness(`Atomics.${name}`, real);
     });
@@ -150,8 +151,8 @@ export function callerIn(stack: string): string {
 }
 
 /**
- * Wraps a function or class in a proxy that calls `instead`, whose `real` argument makes the original call. A proxy preserves the
- * properties that `promisify` needs.
+ * Wraps a function or class in a proxy that calls `instead`, whose `real` argument makes the original call. A proxy
+ * preserves the properties that `promisify` needs.
  */
 export function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
   const value = new Proxy(Reflect.get(owner, name) as Call, {
@@ -162,8 +163,8 @@ export function replace(owner: object, name: string, instead: (args: unknown[], 
 }
 
 /**
- * Runs `work` synchronously, and passes its results to the Node-style callback that ends `args`. The callback runs in a microtask, so
- * that its exceptions crash the right simulated process.
+ * Runs `work` synchronously, and passes its results to the Node-style callback that ends `args`. The callback runs in a
+ * microtask, so that its exceptions crash the right simulated process.
  */
 function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void {
   const done = args.at(-1) as Call;
@@ -173,7 +174,10 @@ function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void 
 const syncVariantOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
 const hasSyncVariant = (owner: object, name: string) => syncVariantOf(owner, name) !== undefined;
 
-/** The `fs` functions that yield a byte count and a buffer, mapped to the property names that `FileHandle` uses for those two results. */
+/**
+ * The `fs` functions that yield a byte count and a buffer, mapped to the property names that `FileHandle` uses for
+ * those two results.
+ */
 const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
   read: ["bytesRead", "buffer"],
   readv: ["bytesRead", "buffers"],
@@ -189,8 +193,8 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
 }
 
 /**
- * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. This also covers file streams. The
- * synchronous form is looked up at each call, because the simulated file system may patch it later.
+ * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. This also covers file
+ * streams. The synchronous form is looked up at each call, because the simulated file system may patch it later.
  */
 export function useSynchronousVariants(appliesToCaller = (): boolean => true): void {
   const use = (owner: object, name: string, twin: Call) => {
@@ -201,7 +205,8 @@ export function useSynchronousVariants(appliesToCaller = (): boolean => true): v
   };
   for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
     for (const name of Object.keys(owner)) {
-      // Skip `fs.exists`, whose callback has no error parameter. Node implements it with `fs.access`, which is replaced here.
+      // Skip `fs.exists`, whose callback has no error parameter. Node implements it with `fs.access`, which is replaced
+      // here.
       if (hasSyncVariant(owner, name) && name !== "exists" && !isRefused(path, name))
         use(owner, name, (...args) => syncVariantOf(owner, name)(...args));
     }
@@ -233,7 +238,8 @@ function fileHandle(fd: number): object {
     if (handle.fd === fd) fs.closeSync(fd);
     handle.fd = -1;
   };
-  // Make streams close the file through the handle, which closes it only once. A second close could hit a reused descriptor.
+  // Make streams close the file through the handle, which closes it only once. A second close could hit a reused
+  // descriptor.
   const ofStream = { fd, fs: { ...fs, close: (_: number, done: Call) => close().then(done, done) } };
   const handle: Record<PropertyKey, unknown> = {
     fd,
@@ -267,8 +273,8 @@ function useSynchronousWebCrypto(): void {
 }
 
 /**
- * Freezes virtual time while these Web Crypto calls run on the thread pool. That is deterministic, because their results depend only
- * on their arguments.
+ * Freezes virtual time while these Web Crypto calls run on the thread pool. That is deterministic, because their
+ * results depend only on their arguments.
  */
 function awaitWebCrypto(): void {
   const { subtle } = crypto.webcrypto;
@@ -295,7 +301,10 @@ function useSeededKeys(): void {
   replace(crypto.webcrypto.subtle, "generateKey", (args, refused) => (makeWebKey as Call)(...args) ?? refused());
 }
 
-/** Patches DNS lookups to resolve IP addresses, local names and stub hosts without a DNS server. Other lookups remain blocked. */
+/**
+ * Patches DNS lookups to resolve IP addresses, local names and stub hosts without a DNS server. Other lookups remain
+ * blocked.
+ */
 function lookUpLocalNames(): void {
   const lookUp = ([host, options]: unknown[]) => {
     const address = findAddress(String(host));
@@ -309,7 +318,8 @@ function lookUpLocalNames(): void {
     if (!found) return onlyForHarness("dns.lookup", refused, adviseOnHost(String(args[0])));
     return callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family]));
   });
-  // Answer ENODATA for known hosts. On a machine with a network, Nodemailer tries a `dns.Resolver` before the simulated `dns.lookup`.
+  // Answer ENODATA for known hosts. On a machine with a network, Nodemailer tries a `dns.Resolver` before the simulated
+  // `dns.lookup`.
   for (const name of ["resolve4", "resolve6"])
     replace(dns.Resolver.prototype, name, (args) => {
       const host = String(args[0]);

@@ -1,7 +1,7 @@
 import zlib from "node:zlib";
 
-// Makes zlib streams, Blob streams and WebAssembly compilation synchronous. Node runs them on other threads or on the real event loop,
-// for which virtual time does not wait.
+// Makes zlib streams, Blob streams and WebAssembly compilation synchronous. Node runs them on other threads or on the
+// real event loop, for which virtual time does not wait.
 
 type Call = (...args: unknown[]) => unknown;
 

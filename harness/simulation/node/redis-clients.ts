@@ -25,8 +25,8 @@ export function patchRedisClients(): void {
 }
 
 /**
- * Changes the default of ioredis in virtual time, if this file holds its options. A stored schedule then replays the same way after an
- * upgrade of ioredis. The simulated Redis would refuse the request anyway.
+ * Changes the default of ioredis in virtual time, if this file holds its options. A stored schedule then replays the
+ * same way after an upgrade of ioredis. The simulated Redis would refuse the request anyway.
  */
 export function disableMaintenanceNotices(file: string, exports: unknown): void {
   if (isInVirtualTime && IOREDIS_OPTIONS.test(file))
@@ -36,8 +36,8 @@ export function disableMaintenanceNotices(file: string, exports: unknown): void 
 type RedisSocketClass = new (...args: never[]) => EventEmitter & { write(commands: Iterable<unknown>): void };
 
 /**
- * Reports a defect of node-redis 5 when it happens. A write that was scheduled before a connection error goes to the closed socket,
- * and its commands then take the replies of the next connection. Only another error clears them.
+ * Reports a defect of node-redis 5 when it happens. A write that was scheduled before a connection error goes to the
+ * closed socket, and its commands then take the replies of the next connection. Only another error clears them.
  */
 const watchLostWrites = (RedisSocket: RedisSocketClass, name: string): RedisSocketClass =>
   class extends RedisSocket {
@@ -65,8 +65,8 @@ const watchLostWrites = (RedisSocket: RedisSocketClass, name: string): RedisSock
   };
 
 /**
- * node-redis rebuilds its client classes whenever any option differs from the previous client's, even the port, which takes longer
- * than a whole schedule. This cache returns equivalent classes.
+ * node-redis rebuilds its client classes whenever any option differs from the previous client's, even the port, which
+ * takes longer than a whole schedule. This cache returns equivalent classes.
  */
 class CacheOfClasses {
   private readonly classes = new Map<string, unknown>();

@@ -16,8 +16,8 @@ import { patchRedisClients } from "./redis-clients.ts";
 const virtualTime = () => currentSimulation().time;
 
 /**
- * Replaces every function on this thread that reads the clock, generates random numbers or uses the network. Call it before any
- * library loads, because libraries keep references to the functions that they find.
+ * Replaces every function on this thread that reads the clock, generates random numbers or uses the network. Call it
+ * before any library loads, because libraries keep references to the functions that they find.
  */
 function replaceGlobals(escapes: EscapeOptions | undefined): void {
   replaceDate();
@@ -110,8 +110,8 @@ export function replaceRandomNumbers(): void {
     return word;
   };
   const fill = <Bytes extends NodeJS.ArrayBufferView>(view: Bytes, offset = 0, size?: number): Bytes => {
-    // Fill a Uint32Array directly, because reading its `buffer` makes V8 move a small array off the heap, which is slow. Libraries
-    // such as Yjs fill a new array for each random number.
+    // Fill a Uint32Array directly, because reading its `buffer` makes V8 move a small array off the heap, which is
+    // slow. Libraries such as Yjs fill a new array for each random number.
     if (view instanceof Uint32Array && offset === 0 && size === undefined) {
       for (let index = 0; index < view.length; index += 1) view[index] = randomWord();
       return view;
@@ -174,8 +174,8 @@ function openResources(): string[] {
 }
 
 /**
- * Permanently switches this thread to virtual time by replacing Node's globals. Call it before any library loads. `simulate.ts` loads
- * libraries, so import that dynamically afterwards.
+ * Permanently switches this thread to virtual time by replacing Node's globals. Call it before any library loads.
+ * `simulate.ts` loads libraries, so import that dynamically afterwards.
  */
 export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
   // Force Node to create these lazy streams now. On a terminal they are sockets, which need the unpatched `node:net`.

@@ -1,7 +1,7 @@
 import crypto, { type KeyObject, type webcrypto } from "node:crypto";
 
-// Deterministic key generation. OpenSSL's random source cannot be seeded, so keys are built from the seeded `crypto.randomBytes`
-// instead.
+// Deterministic key generation. OpenSSL's random source cannot be seeded, so keys are built from the seeded
+// `crypto.randomBytes` instead.
 
 interface PairOptions {
   modulusLength?: number;

@@ -1,7 +1,7 @@
 import crypto, { type webcrypto } from "node:crypto";
 
-// Synchronous versions of the Web Crypto calls that JWT libraries such as jose use. The originals run on the thread pool, outside
-// virtual time.
+// Synchronous versions of the Web Crypto calls that JWT libraries such as jose use. The originals run on the thread
+// pool, outside virtual time.
 
 type Data = ArrayBuffer | NodeJS.ArrayBufferView;
 type Algorithm = string | { name: string; hash?: Algorithm; saltLength?: number };

@@ -9,8 +9,8 @@ export function formatTime(epochMs: number, sinceNs = 0): string {
 }
 
 /**
- * The file from which the SQL functions in `shadows.ts`, such as `now()`, read the virtual time. Only one PostgreSQL backend runs at a
- * time, so all can share one file.
+ * The file from which the SQL functions in `shadows.ts`, such as `now()`, read the virtual time. Only one PostgreSQL
+ * backend runs at a time, so all can share one file.
  */
 export class ClockFile {
   private readonly descriptor: number;

@@ -10,9 +10,15 @@ import { quoteName } from "../../postgres/sql-text.ts";
 import { ClockFile } from "./clock.ts";
 import { RESET_SESSION_SQL, SNAPSHOT_SQL } from "./snapshot.ts";
 
-/** The number of database resets between cleanups. TRUNCATE leaves dead catalog rows, and empty files until the next checkpoint. */
+/**
+ * The number of database resets between cleanups. TRUNCATE leaves dead catalog rows, and empty files until the next
+ * checkpoint.
+ */
 const TIDY_EVERY = 50;
-/** Caps the pool of idle connections, which would grow forever if a program logged in with different settings in each schedule. */
+/**
+ * Caps the pool of idle connections, which would grow forever if a program logged in with different settings in each
+ * schedule.
+ */
 const MAX_IDLE = 100;
 const TOO_MANY_CONNECTIONS = "53300";
 const MAY_NOT_LOG_IN = "28000";
@@ -21,8 +27,8 @@ const nameCopy = (database: string): string =>
   TEMPLATE_COPY_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
 
 /**
- * Manages a private PostgreSQL server's databases, and resets them between schedules. Connections are pooled across schedules, because
- * opening one takes longer than most schedules.
+ * Manages a private PostgreSQL server's databases, and resets them between schedules. Connections are pooled across
+ * schedules, because opening one takes longer than most schedules.
  */
 export class Cluster {
   readonly clock: ClockFile;
@@ -30,11 +36,14 @@ export class Cluster {
   readonly observer: Backend;
   /** The databases and the roles as they are now. */
   directory: DatabasesAndRoles;
-  /** The databases that a reset must recreate, because a statement has changed their statistics or rewritten their files. */
+  /**
+   * The databases that a reset must recreate, because a statement has changed their statistics or rewritten their
+   * files.
+   */
   readonly reorganised = new Set<string>();
   /**
-   * The databases whose tables a program has ever listed from the catalog. A reset recreates them, because the usual TRUNCATE moves
-   * catalog rows and would change the list's order between schedules.
+   * The databases whose tables a program has ever listed from the catalog. A reset recreates them, because the usual
+   * TRUNCATE moves catalog rows and would change the list's order between schedules.
    */
   readonly listed = new Set<string>();
   private readonly folder: string;
@@ -63,8 +72,8 @@ export class Cluster {
   }
 
   /**
-   * Returns a pooled or new connection that logged in with exactly these startup parameters, so that RESET and DISCARD restore the
-   * right values.
+   * Returns a pooled or new connection that logged in with exactly these startup parameters, so that RESET and DISCARD
+   * restore the right values.
    * @throws LoginError
    */
   async take(database: string, startup: Readonly<Record<string, string>>): Promise<Backend> {
@@ -90,8 +99,8 @@ export class Cluster {
   }
 
   /**
-   * Grants a role LOGIN while `open` connects. Migrations often leave LOGIN and the password to an administrator, so a simulation
-   * requires neither.
+   * Grants a role LOGIN while `open` connects. Migrations often leave LOGIN and the password to an administrator, so a
+   * simulation requires neither.
    */
   private async withLoginRight(role: string, open: () => Promise<Backend>): Promise<Backend> {
     await this.observer.query(`alter role ${quoteName(role)} login`);
@@ -118,7 +127,9 @@ export class Cluster {
     return keeper;
   }
 
-  /** Closes the pooled and maintenance connections, because PostgreSQL cannot copy or drop a database that is in use. */
+  /**
+   * Closes the pooled and maintenance connections, because PostgreSQL cannot copy or drop a database that is in use.
+   */
   async closeIdle(): Promise<void> {
     const backends = [...this.keepers.values(), ...this.idle.splice(0)];
     this.keepers.clear();

@@ -15,7 +15,8 @@ import type { Session } from "./session.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs } from "./timeouts.ts";
 
 /**
- * Assigns a PostgreSQL backend to a session, and returns the server's reply to the StartupMessage. Any password is accepted.
+ * Assigns a PostgreSQL backend to a session, and returns the server's reply to the StartupMessage. Any password is
+ * accepted.
  * @param seed the seed for the connection's random numbers
  */
 export async function logIn(

@@ -19,13 +19,15 @@ import { NOTICES } from "./shadows.ts";
 import { parseTimeoutMs, type TimeoutName } from "./timeouts.ts";
 
 const CLOSE: Batch = { messages: [], type: "X" };
-/** The first simulated backend process id. It exceeds every real process id, so that the two kinds cannot be confused. */
+/**
+ * The first simulated backend process id. It exceeds every real process id, so that the two kinds cannot be confused.
+ */
 const FIRST_PID = 5_000_001;
 const NAMES_A_DATABASE = /\b(create|drop|alter)\s+database\b/i;
 const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
 /**
- * Matches SQL that may take or release a session-level advisory lock. Transaction-level functions have `xact` in their names, and do
- * not match.
+ * Matches SQL that may take or release a session-level advisory lock. Transaction-level functions have `xact` in their
+ * names, and do not match.
  */
 const SESSION_LOCK = /advisory_(un)?lock|discard\s+all/i;
 const REORGANISES = /^(VACUUM|ANALYZE|CLUSTER|REINDEX|TRUNCATE TABLE)$/;
@@ -36,7 +38,10 @@ const CATCHES = String.raw`when\s[\w\s'']*(others|deadlock_detected|lock_not_ava
 const FUNCTIONS_WITH_TIMEOUT = `select proname, prorettype = 'trigger'::regtype, split_part(setting, '=', 2)
   from pg_proc, unnest(proconfig) setting where oid >= 16384 and setting like 'holdfast.lock_timeout=%' order by 1`;
 
-/** Whether a query returned several rows from the table catalog, so that its result may depend on the catalog's physical row order. */
+/**
+ * Whether a query returned several rows from the table catalog, so that its result may depend on the catalog's physical
+ * row order.
+ */
 const listsTables = (sql: string, reply: readonly Buffer[]): boolean =>
   READS_TABLES.test(sql) && reply.filter((message) => wire.readType(message) === "D").length > 1;
 
@@ -55,9 +60,10 @@ export interface LockstepOptions {
 }
 
 /**
- * Drives a real PostgreSQL server deterministically for one schedule. Only one backend runs at a time, and virtual time is frozen
- * meanwhile. A backend that waits for a lock is suspended with SIGSTOP, and resumed once it has the lock. Otherwise two waiters would
- * race for a row when a transaction ends. The server's timeouts and deadlock check run as virtual timers.
+ * Drives a real PostgreSQL server deterministically for one schedule. Only one backend runs at a time, and virtual time
+ * is frozen meanwhile. A backend that waits for a lock is suspended with SIGSTOP, and resumed once it has the lock.
+ * Otherwise two waiters would race for a row when a transaction ends. The server's timeouts and deadlock check run as
+ * virtual timers.
  */
 export class Lockstep {
   readonly strays: StrayStatements = {};
@@ -74,8 +80,8 @@ export class Lockstep {
   }
 
   /**
-   * Opens a session for a client, and returns the connection's server side. Call each of that side's methods in a separate simulation
-   * event.
+   * Opens a session for a client, and returns the connection's server side. Call each of that side's methods in a
+   * separate simulation event.
    */
   accept(client: VirtualEndpoint, name: string): VirtualEndpoint {
     const session = new Session(client, FIRST_PID + this.sessions.length, name, this.options.onTimeout);
@@ -87,13 +93,17 @@ export class Lockstep {
     return {
       process: this.options.process,
       receive: (bytes) => take(session.batcher.push(bytes)),
-      // Queue the close behind the running statement. As on a real server, a statement that waits for a lock outlives its client.
+      // Queue the close behind the running statement. As on a real server, a statement that waits for a lock outlives
+      // its client.
       finished: () => take([CLOSE]),
       lost: () => take([CLOSE]),
     };
   }
 
-  /** Terminates the connections of the matching processes, as a PostgreSQL fast shutdown does. Call it in a separate simulation event. */
+  /**
+   * Terminates the connections of the matching processes, as a PostgreSQL fast shutdown does. Call it in a separate
+   * simulation event.
+   */
   shutDown(isHit: (process: string) => boolean): void {
     this.work(async () => {
       for (const session of this.sessions) if (isHit(session.name)) await this.terminate(session, ERRORS.shutdown);
@@ -124,7 +134,9 @@ export class Lockstep {
       .then(goOn);
   }
 
-  /** Runs `job` when the session's named timeout expires in virtual time, unless the session has made progress by then. */
+  /**
+   * Runs `job` when the session's named timeout expires in virtual time, unless the session has made progress by then.
+   */
   private startTimer(session: Session, name: TimeoutName, sinceNs: number, job: () => Promise<void>): void {
     const { process } = this.options;
     const { step } = session;
@@ -205,7 +217,8 @@ export class Lockstep {
   }
 
   /**
-   * Lists each backend's real and simulated process id, and its times in µs since the epoch, for `pg_locks` and `pg_stat_activity`.
+   * Lists each backend's real and simulated process id, and its times in µs since the epoch, for `pg_locks` and
+   * `pg_stat_activity`.
    */
   private listSessions(): string {
     const { epochMs } = this.options.process.time;
@@ -217,8 +230,8 @@ export class Lockstep {
   }
 
   /**
-   * Polls until the backend has replied or is blocked on a lock. The polling interval cannot affect the result, because no other
-   * backend is running.
+   * Polls until the backend has replied or is blocked on a lock. The polling interval cannot affect the result, because
+   * no other backend is running.
    */
   private async follow(session: Session): Promise<void> {
     const backend = session.backend!;
@@ -256,8 +269,8 @@ export class Lockstep {
   }
 
   /**
-   * Ends the run without a verdict if a lock wait outlasts the `lock_timeout` of a SQL function that may be running. A suspended
-   * backend cannot tell whether it is inside that function.
+   * Ends the run without a verdict if a lock wait outlasts the `lock_timeout` of a SQL function that may be running. A
+   * suspended backend cannot tell whether it is inside that function.
    */
   private async refuseAfterTimeoutOfFunction(session: Session): Promise<void> {
     const { process } = this.options;
@@ -298,15 +311,16 @@ export class Lockstep {
       const detail = `Process ${session.pid} waits for a lock; blocked by process ${holder?.pid}.`;
       return await this.cancel(session, { detail, ...ERRORS.deadlock });
     }
-    // This session's wait cycle exists only because of the order of a lock's wait queue. PostgreSQL would reorder the queue, which is
-    // not simulated. Give up, unless other sessions are in a true deadlock, which their own deadlock check will break.
+    // This session's wait cycle exists only because of the order of a lock's wait queue. PostgreSQL would reorder the
+    // queue, which is not simulated. Give up, unless other sessions are in a true deadlock, which their own deadlock
+    // check will break.
     if (![...holders.keys()].some((other) => isInCycle(other, holders)))
       this.refuse(session, "a cycle of lock waits that PostgreSQL would resolve by reordering its wait queue");
   }
 
   /**
-   * Resumes the suspended backends whose locks have been granted. A backend that releases a lock grants it to the next waiter before
-   * replying, so the lock table is current even while that waiter is suspended.
+   * Resumes the suspended backends whose locks have been granted. A backend that releases a lock grants it to the next
+   * waiter before replying, so the lock table is current even while that waiter is suspended.
    */
   private async wakeWaiting(): Promise<void> {
     while (this.waiting.length > 0) {
@@ -346,8 +360,8 @@ export class Lockstep {
   }
 
   /**
-   * Ends the run without a verdict if a PL/pgSQL handler might have caught the simulated error. The backend only saw a cancellation,
-   * so that handler did not run.
+   * Ends the run without a verdict if a PL/pgSQL handler might have caught the simulated error. The backend only saw a
+   * cancellation, so that handler did not run.
    */
   private async refuseIfCaught(session: Session, seen: Buffer | undefined, { text }: wire.SqlError): Promise<void> {
     const context = seen ? wire.readField(seen, "W") : "PL/pgSQL function inline_code_block";
@@ -369,8 +383,8 @@ export class Lockstep {
   }
 
   /**
-   * Handles the control notices (SQLSTATE `HF...`) that Holdfast's SQL functions raise, and returns the remaining messages for the
-   * client.
+   * Handles the control notices (SQLSTATE `HF...`) that Holdfast's SQL functions raise, and returns the remaining
+   * messages for the client.
    */
   private handleControlNotices(session: Session, messages: readonly Buffer[]): Buffer[] {
     const { process } = this.options;
@@ -388,8 +402,8 @@ export class Lockstep {
   }
 
   /**
-   * Forwards pending NOTIFY messages to idle listeners. PostgreSQL signals listeners before it answers the COMMIT, so a Sync round
-   * trip collects all their notifications.
+   * Forwards pending NOTIFY messages to idle listeners. PostgreSQL signals listeners before it answers the COMMIT, so a
+   * Sync round trip collects all their notifications.
    */
   private async passNotifications(): Promise<void> {
     for (const session of this.sessions) {
@@ -422,7 +436,8 @@ export class Lockstep {
     const isOfSibling = (other: Session) => other.name === name && other.backend && other.advisoryLockSql;
     if (reply.some(isRefusal) && this.sessions.some((other) => other !== session && isOfSibling(other)))
       this.strays.unlock ??= { process: name, sql };
-    // Check only between transactions, so that transaction-level advisory locks are not mistaken for session-level ones.
+    // Check only between transactions, so that transaction-level advisory locks are not mistaken for session-level
+    // ones.
     if (!session.isIdle) return;
     session.uncheckedLockSql = undefined;
     const hasLock = await hasAdvisoryLock(this.cluster.observer, backend!.pid);
@@ -469,8 +484,8 @@ export class Lockstep {
     session.isClosed = true;
     session.backend = undefined;
     if (!backend) return;
-    // Close a backend that is mid-statement instead of pooling it. Reuse needs a Sync, which would commit work that a disconnect must
-    // roll back.
+    // Close a backend that is mid-statement instead of pooling it. Reuse needs a Sync, which would commit work that a
+    // disconnect must roll back.
     if (wasWaiting || session.isMidway || !session.isReusable || backend.isBusy || backend.isClosed)
       await backend.close();
     else await this.cluster.giveBack(backend, session.status !== "I");

@@ -1,4 +1,5 @@
-// Runs in the parent process, and starts a PostgreSQL server for each simulation child process, which cannot spawn processes itself.
+// Runs in the parent process, and starts a PostgreSQL server for each simulation child process, which cannot spawn
+// processes itself.
 
 import { HarnessError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
@@ -16,7 +17,10 @@ import { IN_LOCKSTEP, stopClockForSetup } from "./variant.ts";
 type Runner = typeof virtualRunner;
 type Child = WatchedProcess<Runner>;
 
-/** The PostgreSQL binaries, and the data directory after a simulation's setup. Each server starts from a copy of that directory. */
+/**
+ * The PostgreSQL binaries, and the data directory after a simulation's setup. Each server starts from a copy of that
+ * directory.
+ */
 interface Prepared {
   programs: PostgresRuntime;
   data: string;
@@ -25,7 +29,10 @@ interface Prepared {
 /** Caches the prepared data directories per supervisor, because closing a supervisor deletes them. */
 const prepared = new WeakMap<Supervisor, Map<string, Promise<Prepared>>>();
 
-/** Wraps a simulation child process, so that it gets a private PostgreSQL server on demand. The server stops when the child ends. */
+/**
+ * Wraps a simulation child process, so that it gets a private PostgreSQL server on demand. The server stops when the
+ * child ends.
+ */
 export function withPostgres(child: Child, simulation: SimulationRef, owner: ProcessOwner): Child {
   const { supervisor } = owner;
   const ofRun = prepared.getOrInsertComputed(supervisor, () => new Map());

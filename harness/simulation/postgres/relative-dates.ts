@@ -1,5 +1,5 @@
-// Finds strings such as 'now' and 'today' that PostgreSQL would evaluate with the real clock. It does so only where it expects a date,
-// so the server is asked for each value's type.
+// Finds strings such as 'now' and 'today' that PostgreSQL would evaluate with the real clock. It does so only where it
+// expects a date, so the server is asked for each value's type.
 import type { Backend } from "../../postgres/backend.ts";
 import { encode, isReady, type Row, readType } from "../../postgres/protocol.ts";
 import { STRING, withoutComments } from "../../postgres/sql-text.ts";

@@ -16,8 +16,8 @@ export interface RewriteContext {
 }
 
 /**
- * Rewrites the SQL keywords, literals and timeout settings that would use the real clock. Functions such as `now()` are replaced
- * inside the database instead.
+ * Rewrites the SQL keywords, literals and timeout settings that would use the real clock. Functions such as `now()` are
+ * replaced inside the database instead.
  */
 export function rewriteForVirtualTime(sql: string, context: RewriteContext, isBody = false): string {
   if (!MAY_BE_REAL.test(sql)) return sql;
@@ -87,7 +87,10 @@ function editSpecialTime(
   return undefined;
 }
 
-/** Returns the source offsets of the literal defaults of date and timestamp columns, as in `created_at timestamp default 'now()'`. */
+/**
+ * Returns the source offsets of the literal defaults of date and timestamp columns, as in
+ * `created_at timestamp default 'now()'`.
+ */
 function findTimeDefaults(node: unknown): number[] {
   if (typeof node !== "object" || node === null) return [];
   const { ColumnDef: column } = node as { ColumnDef?: ColumnDef };

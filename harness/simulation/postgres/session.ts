@@ -7,8 +7,8 @@ import type { PacketOrder, VirtualEndpoint } from "../net/network.ts";
 import { Timeouts } from "./timeouts.ts";
 
 /**
- * Matches SQL that sets a custom setting such as `app.user_id`. DISCARD ALL leaves such a setting empty rather than undefined, so the
- * backend cannot be reused for another client.
+ * Matches SQL that sets a custom setting such as `app.user_id`. DISCARD ALL leaves such a setting empty rather than
+ * undefined, so the backend cannot be reused for another client.
  */
 const SETS_OWN_SETTING = /\bset_config\b|(^|;)\s*set\s+(local\s+|session\s+)?"?\w+\.\w/i;
 
@@ -36,7 +36,10 @@ export class Session {
   /** Set after an error, while the server discards all messages until the next Sync. */
   private skips = false;
   listens = false;
-  /** The last statement that may have taken or released an advisory lock. Cleared once the server's locks have been checked. */
+  /**
+   * The last statement that may have taken or released an advisory lock. Cleared once the server's locks have been
+   * checked.
+   */
   uncheckedLockSql: string | undefined;
   /** The statement that acquired the session-level advisory lock that this session holds, if any. */
   advisoryLockSql: string | undefined;
@@ -68,7 +71,9 @@ export class Session {
     this.isReusable &&= !SETS_OWN_SETTING.test(sql);
   }
 
-  /** Updates the session's transaction state from a reply, and returns the reply's command tags, such as `CREATE TABLE`. */
+  /**
+   * Updates the session's transaction state from a reply, and returns the reply's command tags, such as `CREATE TABLE`.
+   */
   learn(reply: readonly Buffer[]): string[] {
     const tags: string[] = [];
     let hasFailed = this.skips;
@@ -91,8 +96,8 @@ export class Session {
 }
 
 /**
- * Whether the SQL contains a COMMIT or a full ROLLBACK. The command tag cannot tell, because ROLLBACK TO SAVEPOINT is also tagged
- * ROLLBACK.
+ * Whether the SQL contains a COMMIT or a full ROLLBACK. The command tag cannot tell, because ROLLBACK TO SAVEPOINT is
+ * also tagged ROLLBACK.
  */
 const endsTransaction = (sql: string): boolean =>
   parseSql(sql).some(({ node }) => "TransactionStmt" in node && /_(COMMIT|ROLLBACK)$/.test(node.TransactionStmt.kind!));

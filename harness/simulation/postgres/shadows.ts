@@ -4,12 +4,15 @@ import { ANY_TIMEOUT } from "./timeouts.ts";
 /** The file in the data folder from which the running backend reads the virtual time and the simulated process ids. */
 export const CLOCK_FILE = "holdfast-clock";
 
-/** The SQLSTATE codes of the notices that Holdfast's SQL functions raise to notify the simulation. They are never forwarded to clients. */
+/**
+ * The SQLSTATE codes of the notices that Holdfast's SQL functions raise to notify the simulation. They are never
+ * forwarded to clients.
+ */
 export const NOTICES = { refusal: "HF000", timeout: "HF001", cancel: "HF002", terminate: "HF003" } as const;
 
 /**
- * Builds SQL that renames a built-in function to `real_NAME` and defines a substitute, because built-ins cannot be replaced in place.
- * Does nothing if this PostgreSQL version lacks the function.
+ * Builds SQL that renames a built-in function to `real_NAME` and defines a substitute, because built-ins cannot be
+ * replaced in place. Does nothing if this PostgreSQL version lacks the function.
  */
 function shadow(signature: string, returns: string, body: string, traits = "volatile"): string {
   const plain = signature.replace(/ = [^,)]+/g, "");
@@ -37,8 +40,8 @@ const toUuid = (hex: string, version: number): string =>
   `overlay(overlay(${hex} placing '${version}' from 13) placing '8' from 17)::uuid`;
 const UUID_4 = toUuid(RANDOM_HEX, 4);
 /**
- * The PL/pgSQL body of a deterministic UUIDv7. As in PostgreSQL, 12 bits hold the fraction of the millisecond. A counter follows, so
- * that ids with the same timestamp ascend.
+ * The PL/pgSQL body of a deterministic UUIDv7. As in PostgreSQL, 12 bits hold the fraction of the millisecond. A
+ * counter follows, so that ids with the same timestamp ascend.
  */
 const uuid7 = (time: string): string => `declare us bigint := extract(epoch from ${time}) * 1e6; begin
   return ${toUuid(
@@ -51,8 +54,8 @@ const SLEEPS = ["pg_sleep(float8)", "pg_sleep_for(interval)", "pg_sleep_until(ti
 const TRANSACTION_IDS = { txid_current: "bigint", pg_current_xact_id: "xid8" };
 
 /**
- * A clock that advances by 1 µs on each read within a transaction. Statements take no virtual time, but programs often sort rows by
- * `clock_timestamp()`.
+ * A clock that advances by 1 µs on each read within a transaction. Statements take no virtual time, but programs often
+ * sort rows by `clock_timestamp()`.
  */
 const TICKING_CLOCK = `declare next timestamptz := nullif(real_current_setting('holdfast.tick', true), '')::timestamptz + '1 us';
   begin return real_set_config('holdfast.tick', greatest(${readClock(3)}::timestamptz, next)::text, true); end`;
@@ -60,8 +63,8 @@ const TICKING_CLOCK = `declare next timestamptz := nullif(real_current_setting('
 const IS_TIMEOUT = `$1 ~* '^(${ANY_TIMEOUT})$'`;
 const SETTING = `case when ${IS_TIMEOUT} then 'holdfast.' || $1 else $1 end`;
 /**
- * The PL/pgSQL body that sets a simulated timeout. It briefly assigns the value to the real `lock_timeout`, so that the server
- * validates and normalizes it.
+ * The PL/pgSQL body that sets a simulated timeout. It briefly assigns the value to the real `lock_timeout`, so that the
+ * server validates and normalizes it.
  */
 const SET_TIMEOUT = `declare shown text; begin
   if $2 is not null then shown := real_set_config('lock_timeout', $2, true); perform real_set_config('lock_timeout', '0', true); end if;
@@ -184,14 +187,15 @@ const OF_EXTENSIONS: Readonly<Record<string, string>> = {
 const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', $body$${body}$body$)`);
 
 /**
- * REFRESH MATERIALIZED VIEW sets the count of DDL statements to this value, because its CONCURRENTLY form leaves no trace in the
- * system catalogs. When the database is reset between schedules, this value means that the schema has changed.
+ * REFRESH MATERIALIZED VIEW sets the count of DDL statements to this value, because its CONCURRENTLY form leaves no
+ * trace in the system catalogs. When the database is reset between schedules, this value means that the schema has
+ * changed.
  */
 export const SCHEMA_CHANGED_SENTINEL = 1_000_000_000;
 
 /**
- * Defines an event trigger that counts DDL statements, even those within functions, to detect schema changes. After CREATE EXTENSION,
- * it also replaces the extension's nondeterministic functions.
+ * Defines an event trigger that counts DDL statements, even those within functions, to detect schema changes. After
+ * CREATE EXTENSION, it also replaces the extension's nondeterministic functions.
  */
 const AFTER_DDL = `
 create function holdfast.after_ddl() returns event_trigger security definer language plpgsql as $do$ declare f record; begin
@@ -209,8 +213,8 @@ end $do$;
 create event trigger holdfast on ddl_command_end execute function holdfast.after_ddl();`;
 
 /**
- * The complete SQL that installs the virtual-time functions. It runs once in each template database, so that every database inherits
- * them.
+ * The complete SQL that installs the virtual-time functions. It runs once in each template database, so that every
+ * database inherits them.
  */
 export const VIRTUAL_TIME_SQL = [
   "create schema holdfast; create sequence holdfast.ddl; create sequence holdfast.uuids;",

@@ -5,7 +5,10 @@ const CATALOGS =
   `attribute attrdef proc constraint trigger type enum rewrite policy extension description sequence statistic inherits
   default_acl largeobject_metadata`.split(/\s+/);
 
-/** A SQL expression that fingerprints the schema. TRUNCATE also updates pg_class, so only some of that catalog's columns are included. */
+/**
+ * A SQL expression that fingerprints the schema. TRUNCATE also updates pg_class, so only some of that catalog's columns
+ * are included.
+ */
 const SCHEMA = `concat_ws(' ',
   ${CATALOGS.map((name) => `(select row(count(*), sum(xmin::text::bigint)) from pg_${name})`).join(", ")},
   (select string_agg(concat(nspname, nspacl), ',' order by oid) from pg_namespace where nspname !~ '^pg_'),
@@ -13,12 +16,12 @@ const SCHEMA = `concat_ws(' ',
     case relkind when 'm' then relfilenode end)::text, ',' order by oid)) from pg_class where oid >= 16384))`;
 
 /**
- * Defines `holdfast.reset`, which truncates and refills only the tables that a schedule wrote. Writes to an initially empty table are
- * detected by its size. Other tables rely on the statistics counters, which can be flushed on request only since PostgreSQL 15, and
- * which miss a TRUNCATE.
+ * Defines `holdfast.reset`, which truncates and refills only the tables that a schedule wrote. Writes to an initially
+ * empty table are detected by its size. Other tables rely on the statistics counters, which can be flushed on request
+ * only since PostgreSQL 15, and which miss a TRUNCATE.
  *
- * TRUNCATE leaves the same pages and statistics each time, so query plans and row order repeat. It checks foreign keys only on tables
- * flagged as having triggers. Clearing that flag briefly avoids truncating the referencing tables too.
+ * TRUNCATE leaves the same pages and statistics each time, so query plans and row order repeat. It checks foreign keys
+ * only on tables flagged as having triggers. Clearing that flag briefly avoids truncating the referencing tables too.
  *
  * Existing rows may violate a NOT VALID check constraint, so such a table's checks are disabled while it is refilled.
  */
@@ -79,8 +82,8 @@ select holdfast.reset(true);
 insert into holdfast.kept select holdfast.describe_schema();`;
 
 /**
- * Settings for the connection that resets a database. They disable triggers and foreign keys, and keep its writes out of the
- * statistics.
+ * Settings for the connection that resets a database. They disable triggers and foreign keys, and keep its writes out
+ * of the statistics.
  */
 export const RESET_SESSION_SQL =
   "set session_replication_role = replica; set track_counts = off; set client_min_messages = error; set search_path = public";

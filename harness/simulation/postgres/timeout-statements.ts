@@ -1,5 +1,5 @@
-// Rewrites the statements that set or show a timeout. Each timeout is renamed to the inert setting `holdfast.NAME`, so that the server
-// does not enforce it in real time.
+// Rewrites the statements that set or show a timeout. Each timeout is renamed to the inert setting `holdfast.NAME`, so
+// that the server does not enforce it in real time.
 import type { VariableSetStmt } from "libpg-query";
 import { type Edit, parseSql, scanSql, type Token } from "../../postgres/parser.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs, readSetValue } from "./timeouts.ts";
@@ -8,8 +8,8 @@ const BEFORE_A_SETTING = /^(set|reset|show|local|session)$/;
 const BEFORE_A_STATEMENT = /^(;|begin|then|else|loop|)$/;
 
 /**
- * Collects every SET and RESET of a setting in a parse tree, including clauses of ALTER ROLE and CREATE FUNCTION, but not UPDATE ...
- * SET.
+ * Collects every SET and RESET of a setting in a parse tree, including clauses of ALTER ROLE and CREATE FUNCTION, but
+ * not UPDATE ... SET.
  */
 function listSets(node: unknown): VariableSetStmt[] {
   if (typeof node !== "object" || node === null) return [];
@@ -50,7 +50,10 @@ export function renameTimeouts(sql: string): Edit[] {
 /** The replacement for SHOW of a timeout. `SHOW holdfast.NAME` would return the wrong column name. */
 const showTimeout = (name: string): string => `select current_setting('${name}') as ${name}`;
 
-/** Returns the name of a timeout that a function body sets or shows. The SQL parser cannot parse PL/pgSQL, so this matches tokens. */
+/**
+ * Returns the name of a timeout that a function body sets or shows. The SQL parser cannot parse PL/pgSQL, so this
+ * matches tokens.
+ */
 export function findTimeoutInBody(tokens: readonly Token[]): string | undefined {
   const wordAt = (index: number) => tokens[index]?.word ?? "";
   return tokens.find(({ word }, at) => {

@@ -2,8 +2,8 @@ import type { TransactionStmt, VariableSetStmt } from "libpg-query";
 import { parseSql } from "../../postgres/parser.ts";
 
 /**
- * The PostgreSQL timeouts that are enforced with virtual timers. The server would measure them in real time, so it receives them under
- * inert names.
+ * The PostgreSQL timeouts that are enforced with virtual timers. The server would measure them in real time, so it
+ * receives them under inert names.
  */
 export const TIMEOUT_NAMES = [
   "statement_timeout",
@@ -49,7 +49,10 @@ const MAY_CHANGE_TIMEOUTS = /_timeout|\b(reset|discard|savepoint|release|rollbac
 
 type Values = Partial<Record<TimeoutName, number>>;
 
-/** Tracks one connection's timeout settings through transactions and savepoints. Values are in ms, and 0 disables a timeout. */
+/**
+ * Tracks one connection's timeout settings through transactions and savepoints. Values are in ms, and 0 disables a
+ * timeout.
+ */
 export class Timeouts {
   private readonly atStart: Values = { deadlock_timeout: DEFAULT_DEADLOCK_MS };
   private committed: Values = {};

@@ -18,8 +18,8 @@ const SETTINGS = [
 export const IN_LOCKSTEP: ServerVariant = { settings: SETTINGS, templateSql: VIRTUAL_TIME_SQL, emptyFile: CLOCK_FILE };
 
 /**
- * Freezes PostgreSQL's clock at `startMs` while the database setup of the simulation in `file` runs. Returns a function that rewrites
- * the setup's statements to use that time.
+ * Freezes PostgreSQL's clock at `startMs` while the database setup of the simulation in `file` runs. Returns a function
+ * that rewrites the setup's statements to use that time.
  */
 export async function stopClockForSetup(
   folder: string,

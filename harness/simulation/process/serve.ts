@@ -9,7 +9,10 @@ import { describePulse } from "./pulse-text.ts";
 
 /** The notifications that a simulation child process sends to its parent. */
 export interface ParentListener {
-  /** A heartbeat for the parent's watchdog. `isRunning` is false once the simulation has ended and no code under test is running. */
+  /**
+   * A heartbeat for the parent's watchdog. `isRunning` is false once the simulation has ended and no code under test is
+   * running.
+   */
   pulse(isRunning: boolean, text?: string): void;
   /** Reports an uncaught error, after which the child process is unusable. */
   crashed(message: string): void;
@@ -29,7 +32,8 @@ interface ServeOptions {
 const PULSE_EVERY_MS = 500;
 
 /**
- * Sets up the child side of `startWatchedProcess`. A process has only one virtual clock, so RPC calls are served sequentially.
+ * Sets up the child side of `startWatchedProcess`. A process has only one virtual clock, so RPC calls are served
+ * sequentially.
  * @param load imports the functions that the parent may call. Libraries must load after the globals are replaced
  */
 export async function serve({ escapes, watches }: ServeOptions, load: () => Promise<object>) {

@@ -12,15 +12,18 @@ import type { ParentListener } from "./serve.ts";
 // Simulations run in a child process rather than a thread, because a thread that is blocked in a synchronous call
 // cannot be terminated.
 
-/** The CPU time without a heartbeat after which the child counts as stuck in the code under test. It allows for slow module loading. */
+/**
+ * The CPU time without a heartbeat after which the child counts as stuck in the code under test. It allows for slow
+ * module loading.
+ */
 const SILENT_MS = 20_000;
 /** A child with a pending call that uses no CPU time for this long counts as blocked in a synchronous call. */
 const BLOCKED_MS = 30_000;
 const POLL_INTERVAL_MS = 1_000;
 
 /**
- * V8 flags that save CPU time when much code runs only a few times, as in a schedule: rarer garbage collection, less inlining, and no
- * background threads. Pretenuring is off, because no object outlives its schedule.
+ * V8 flags that save CPU time when much code runs only a few times, as in a schedule: rarer garbage collection, less
+ * inlining, and no background threads. Pretenuring is off, because no object outlives its schedule.
  */
 export const SHORT_RUN_V8_FLAGS = [
   "--min-semi-space-size=16",
@@ -32,8 +35,8 @@ export const SHORT_RUN_V8_FLAGS = [
 ];
 
 /**
- * V8 flags for a search of only a few hundred schedules, such as the one that `harness lock` runs alongside its real workers. A large
- * young generation would double such a search's memory use, and save no time.
+ * V8 flags for a search of only a few hundred schedules, such as the one that `harness lock` runs alongside its real
+ * workers. A large young generation would double such a search's memory use, and save no time.
  */
 const BRIEF_SEARCH_V8_FLAGS = [...SHORT_RUN_V8_FLAGS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
 
@@ -54,7 +57,9 @@ export interface ProcessOwner {
 export interface WatchedProcess<Offered extends RpcMethods<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: RpcChannel<Offered>["call"];
-  /** Resolves when the child has exited, with the result that it wrote to the `EXIT_REPORT_FD` file descriptor, if any. */
+  /**
+   * Resolves when the child has exited, with the result that it wrote to the `EXIT_REPORT_FD` file descriptor, if any.
+   */
   lastWords: Promise<Buffer>;
   /** Sets how much CPU time the child may use without a heartbeat before it counts as stuck. */
   allowSilence(ms: number): void;
@@ -114,7 +119,9 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
   };
 }
 
-/** Detects a stuck process from its CPU time rather than elapsed time, so that a loaded machine causes no false alarm. */
+/**
+ * Detects a stuck process from its CPU time rather than elapsed time, so that a loaded machine causes no false alarm.
+ */
 export class Watchdog {
   silentMs = SILENT_MS;
   private usedMs = 0;
@@ -147,8 +154,8 @@ export const isStuck = (error: unknown): error is HarnessError =>
 const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call into native code`;
 
 /**
- * Builds the error for a lock or job that blocks the simulation. It is not a failed verdict: a loop that polls the clock never ends in
- * virtual time, but would end in real time, so the lock may be correct.
+ * Builds the error for a lock or job that blocks the simulation. It is not a failed verdict: a loop that polls the
+ * clock never ends in virtual time, but would end in real time, so the lock may be correct.
  */
 const stuck = (what: string, place: string): HarnessError =>
   new HarnessError(

@@ -8,8 +8,8 @@ import { type FileCalls, simulateFiles } from "../virtual/files.ts";
 import { dialledHosts } from "./redirect.ts";
 
 /**
- * Blocks the same Node APIs in a real process as in virtual time, and keeps its file writes in memory. Call it before any user package
- * loads.
+ * Blocks the same Node APIs in a real process as in virtual time, and keeps its file writes in memory. Call it before
+ * any user package loads.
  * @param addons the native addons that the virtual run needed
  * @param files handles `node:fs` calls. Defaults to this process's in-memory overlay
  */
@@ -18,8 +18,8 @@ export function confineProcess(
   addons: readonly string[],
   files?: FileCalls,
 ): void {
-  // Let DNS lookups succeed for every host name. All connections are redirected to Holdfast's gateway port, which knows the hosts that
-  // have a stub and refuses the others.
+  // Let DNS lookups succeed for every host name. All connections are redirected to Holdfast's gateway port, which knows
+  // the hosts that have a stub and refuses the others.
   confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStub: () => true });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);
@@ -32,8 +32,8 @@ export function confineProcess(
   syncBuiltinESMExports();
 }
 
-// Tracks whether the user's simulation code or Holdfast's own code is running. They share this process, and only Holdfast may start
-// Redis and the programs.
+// Tracks whether the user's simulation code or Holdfast's own code is running. They share this process, and only
+// Holdfast may start Redis and the programs.
 
 const inSimulation = new AsyncLocalStorage<boolean>();
 
@@ -45,7 +45,10 @@ export const asStage = <Value>(work: () => Value): Value => inSimulation.run(fal
 /** Runs `work` as the user's simulation code, with the API restrictions that `asStage` had lifted. */
 export const asSimulation = <Value>(work: () => Value): Value => inSimulation.run(true, work);
 
-/** Wraps an object so that its methods may use the APIs that a simulation's code may not, even when that code calls them. */
+/**
+ * Wraps an object so that its methods may use the APIs that a simulation's code may not, even when that code calls
+ * them.
+ */
 export const withOwnWork = <Stage extends object>(stage: Stage): Stage =>
   new Proxy(stage, {
     get(target, name) {

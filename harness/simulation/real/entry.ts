@@ -1,5 +1,5 @@
-// The entry point of the process that runs a simulation in real time. It has its own supervisor, which stops the processes that it
-// starts.
+// The entry point of the process that runs a simulation in real time. It has its own supervisor, which stops the
+// processes that it starts.
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";

@@ -15,7 +15,10 @@ interface Redirection {
   name(): string;
   /** Whether a connection is Holdfast's own, and so bypasses the gateway. */
   isDirect(host: string, port: number): boolean;
-  /** Reports that a server that asked for `port` is bound to the real port `actual`. Without `actual`, the server has closed. */
+  /**
+   * Reports that a server that asked for `port` is bound to the real port `actual`. Without `actual`, the server has
+   * closed.
+   */
   listens(port: number, actual?: number): void;
 }
 
@@ -31,7 +34,8 @@ export function addressIn(args: readonly unknown[]): { host: string; port: numbe
 }
 
 /**
- * Redirects every TCP connection of this process to the run's gateway, so that none reaches a server from the user's configuration.
+ * Redirects every TCP connection of this process to the run's gateway, so that none reaches a server from the user's
+ * configuration.
  */
 export function redirectSockets({ gatewayPort, name, isDirect, listens }: Redirection): void {
   interceptConnect(net.Socket.prototype, (socket, destination) => {

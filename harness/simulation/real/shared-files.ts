@@ -7,8 +7,8 @@ import { HarnessError } from "../../core/errors.ts";
 import { refuseCall } from "../node/escapes.ts";
 import { callInOverlay, type FileCalls, isAboutRealDescriptor } from "../virtual/files.ts";
 
-// Shares one in-memory file system among the processes of a real run. Each child sends its `node:fs` calls to the parent, and blocks
-// until the reply arrives.
+// Shares one in-memory file system among the processes of a real run. Each child sends its `node:fs` calls to the
+// parent, and blocks until the reply arrives.
 
 type Call = [name: string, args: unknown[]];
 
@@ -62,7 +62,10 @@ function answer([name, args]: Call): Answer {
   return result;
 }
 
-/** Prepares a result for serialization. `Stats` and `Dirent` would lose methods such as `isFile`, so their file type is sent as `kind`. */
+/**
+ * Prepares a result for serialization. `Stats` and `Dirent` would lose methods such as `isFile`, so their file type is
+ * sent as `kind`.
+ */
 function pack(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(pack);
   const entry = value as Record<string, () => boolean> | undefined;

@@ -50,19 +50,22 @@ export interface RealScheduleRequest {
   /** Extra settings for a race condition scenario, which are passed through unchanged. */
   hints?: unknown;
   /**
-   * Set to check whether a fault-free failure also occurs on real processes. The run then uses Node's own loader, and ends as soon as
-   * the answer is known.
+   * Set to check whether a fault-free failure also occurs on real processes. The run then uses Node's own loader, and
+   * ends as soon as the answer is known.
    */
   tryOut?: StartupCheck | undefined;
 }
 
-/** The maximum number of child processes that are spawned in advance. Any others are spawned on demand, and so start slightly late. */
+/**
+ * The maximum number of child processes that are spawned in advance. Any others are spawned on demand, and so start
+ * slightly late.
+ */
 const MAX_STARTED_EARLY = 16;
 const CHECK_EVERY_MS = 2;
 
 /**
- * Runs a schedule on real processes and a real Redis. It patches this process's globals permanently, and leaves cleanup to the
- * supervisor.
+ * Runs a schedule on real processes and a real Redis. It patches this process's globals permanently, and leaves cleanup
+ * to the supervisor.
  */
 export async function runReal(
   { simulation, schedule, virtual, redis, tryOut, hints }: RealScheduleRequest,
@@ -150,7 +153,10 @@ export async function runReal(
   return { works, ...scene.observed() };
 }
 
-/** Reads a gateway connection's first line, which names its source and destination, and routes the connection accordingly. */
+/**
+ * Reads a gateway connection's first line, which names its source and destination, and routes the connection
+ * accordingly.
+ */
 function routeGatewayConnection(socket: net.Socket, { switchboard }: Scene): void {
   socket.on("error", () => {});
   socket.once("data", (bytes: Buffer) => {
@@ -183,7 +189,9 @@ class RealStage implements SimulationStage {
   startMs = 0;
   /** The offset of the simulation's wall clocks from the real clock, which Redis still uses. */
   clockOffsetMs = 0;
-  /** The ports of the servers that Holdfast started for this run. Connections to them are not redirected to the gateway. */
+  /**
+   * The ports of the servers that Holdfast started for this run. Connections to them are not redirected to the gateway.
+   */
   readonly directPorts = new Set<number>();
   private readonly target: InjectionTarget;
   private readonly nextProcess: () => RealProcess;
@@ -270,7 +278,9 @@ class RealStage implements SimulationStage {
     return () => asStage(() => injection.heal?.());
   }
 
-  /** Makes a replica lag until the returned function is called. CLIENT PAUSE WRITE also pauses the replication stream. */
+  /**
+   * Makes a replica lag until the returned function is called. CLIENT PAUSE WRITE also pauses the replication stream.
+   */
   async lag(server: number): Promise<() => unknown> {
     const { admin } = this.target.nodes[server]!;
     await admin.call("CLIENT", "PAUSE", 86_400_000, "WRITE");

@@ -1,13 +1,19 @@
 import type { Scene } from "../scene/scene.ts";
 
-/** What the program must achieve on real processes to show that its fault-free failure in virtual time is the simulator's fault. */
+/**
+ * What the program must achieve on real processes to show that its fault-free failure in virtual time is the
+ * simulator's fault.
+ */
 export type StartupCheck =
   /** No process may crash. In virtual time, one crashed at `crashMs`, after `commands` commands. */
   | { shows: "no crash"; crashMs: number; commands: number }
   /** The program must complete its initial, fault-free work. */
   | { shows: "work" };
 
-/** The outcome on real processes. `unclear` means that the program did not start in time, perhaps because the machine is busy. */
+/**
+ * The outcome on real processes. `unclear` means that the program did not start in time, perhaps because the machine is
+ * busy.
+ */
 export type StartupCheckResult = "works" | "fails" | "unclear";
 
 const START_WITHIN_MS = 60_000;
@@ -16,8 +22,8 @@ const LATE_CRASH_MS = 2_000;
 const WORK_WITHIN_MS = 10_000;
 
 /**
- * Returns a function to poll for whether the user's program starts correctly as a real process. That function returns undefined
- * until the outcome is known.
+ * Returns a function to poll for whether the user's program starts correctly as a real process. That function returns
+ * undefined until the outcome is known.
  */
 export function watchStartupCheck(scene: Scene, tryOut: StartupCheck): () => StartupCheckResult | undefined {
   const { stage, switchboard, exits, traffic } = scene;

@@ -2,8 +2,8 @@ import { exists } from "@ioredis/commands";
 import { HarnessError, UnavailableError } from "../../core/errors.ts";
 
 /**
- * Thrown when a client uses a real Redis or Valkey feature that the simulated server lacks. This is a limitation of Holdfast, not a
- * bug in the client.
+ * Thrown when a client uses a real Redis or Valkey feature that the simulated server lacks. This is a limitation of
+ * Holdfast, not a bug in the client.
  */
 export class NotSimulatedError extends UnavailableError {
   /** The unsupported command or option, such as `GEOADD` or `SET IFDEQ`. */
@@ -44,8 +44,9 @@ export const isRealCommand = (name: string): boolean =>
   MODULES.some((module) => name.startsWith(`${module}.`));
 
 /**
- * For each simulated command, the subcommands and options of Redis 8.8 or Valkey 9.1 that are not simulated. CLIENT SETINFO, CAPA and
- * MAINT_NOTIFICATIONS are not listed, because clients send them on connect and tolerate an error reply.
+ * For each simulated command, the subcommands and options of Redis 8.8 or Valkey 9.1 that are not simulated. CLIENT
+ * SETINFO, CAPA and MAINT_NOTIFICATIONS are not listed, because clients send them on connect and tolerate an error
+ * reply.
  */
 export const LACKING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   bitop: words("ANDOR DIFF DIFF1 ONE"),

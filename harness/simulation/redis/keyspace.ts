@@ -2,7 +2,10 @@ import { ErrorReply } from "../../redis/resp.ts";
 import { SortedSet } from "./sorted-set.ts";
 import { Stream } from "./stream.ts";
 
-/** The value types of Redis keys, under the names that TYPE returns. Strings are binary-safe, with one character per byte. */
+/**
+ * The value types of Redis keys, under the names that TYPE returns. Strings are binary-safe, with one character per
+ * byte.
+ */
 interface Types {
   string: string;
   list: string[];
@@ -35,15 +38,18 @@ export const NEVER = Number.POSITIVE_INFINITY;
 /** What a database needs from its server. */
 export interface KeyspaceHost {
   nowMs(): number;
-  /** Called for each key that a command changed, but not when a key expires. `isValue` is true if the change also counts for WATCH. */
+  /**
+   * Called for each key that a command changed, but not when a key expires. `isValue` is true if the change also counts
+   * for WATCH.
+   */
   changed(db: number, key: string, isValue: boolean): void;
   /** Publishes a keyspace notification. */
   notify(db: number, event: string, key: string): void;
 }
 
 /**
- * The keys of one Redis database. Expired keys are deleted lazily on access. Each `event` parameter names the keyspace notification to
- * publish.
+ * The keys of one Redis database. Expired keys are deleted lazily on access. Each `event` parameter names the keyspace
+ * notification to publish.
  */
 export class Keyspace {
   #entries = new Map<string, StoredEntry & KeyAccessStats>();
@@ -93,7 +99,9 @@ export class Keyspace {
     if (event) this.notify(event, key);
   }
 
-  /** Stores a value that is new or was changed in place. The key keeps its expiry. An empty collection deletes the key. */
+  /**
+   * Stores a value that is new or was changed in place. The key keeps its expiry. An empty collection deletes the key.
+   */
   save(key: string, value: Value, event: string): void {
     if (isEmpty(value)) this.notify(event, key);
     this.put(key, value, this.expiresAtMs(key) ?? NEVER, event);
@@ -155,7 +163,10 @@ export class Keyspace {
     for (const [key, { expiresAtMs }] of this.#entries) if (expiresAtMs < nowMs) this.#entry(key);
   }
 
-  /** Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not exist. */
+  /**
+   * Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not
+   * exist.
+   */
   copy(key: string): StoredEntry | undefined {
     const entry = this.#entry(key);
     return entry && { value: cloneValue(entry.value), expiresAtMs: entry.expiresAtMs };
@@ -167,7 +178,8 @@ export class Keyspace {
   }
 
   /**
-   * Looks up a key, and deletes it if it has expired. As in Redis, a key lives until the end of the millisecond in which it expires.
+   * Looks up a key, and deletes it if it has expired. As in Redis, a key lives until the end of the millisecond in
+   * which it expires.
    */
   #entry(key: string): (StoredEntry & KeyAccessStats) | undefined {
     const entry = this.#entries.get(key);

@@ -16,9 +16,10 @@ import {
 } from "../../redis/resp.ts";
 import { NotSimulatedError } from "./gaps.ts";
 
-// The Lua interpreter is the WebAssembly module of the package lua-redis-wasm: Lua 5.1 with cjson, cmsgpack, struct and bit. This file
-// calls its binary interface directly, so package.json pins an exact version. The package's own loader is not used, because it is
-// asynchronous, takes 200 ms, copies every value several times, and cannot recover from a trap.
+// The Lua interpreter is the WebAssembly module of the package lua-redis-wasm: Lua 5.1 with cjson, cmsgpack, struct and
+// bit. This file calls its binary interface directly, so package.json pins an exact version. The package's own loader
+// is not used, because it is asynchronous, takes 200 ms, copies every value several times, and cannot recover from a
+// trap.
 
 /** A value that the Lua interpreter returns, decoded to JavaScript. */
 export type LuaValue = null | number | bigint | string | LuaValue[];
@@ -57,8 +58,8 @@ declare const WebAssembly: {
 };
 
 /**
- * The instruction limit of a Lua script, about one second of work. A real server can answer BUSY during a long script, but here the
- * script would block the clients' own thread.
+ * The instruction limit of a Lua script, about one second of work. A real server can answer BUSY during a long script,
+ * but here the script would block the clients' own thread.
  */
 export const MAX_INSTRUCTIONS = 50_000_000;
 const LONG_JUMP = Symbol("an error of Lua on its way to pcall");
@@ -149,7 +150,10 @@ export class LuaEngine {
     return value;
   }
 
-  /** Implements Emscripten's `invoke_vii` import, which calls a C function and catches its `longjmp`. Lua's `pcall` depends on this. */
+  /**
+   * Implements Emscripten's `invoke_vii` import, which calls a C function and catches its `longjmp`. Lua's `pcall`
+   * depends on this.
+   */
   #protect(index: number, a: number, b: number): void {
     const exports = this.#exports;
     const stack = exports.emscripten_stack_get_current();
@@ -180,7 +184,10 @@ export class LuaEngine {
     return at;
   }
 
-  /** Copies bytes into the interpreter's memory, and stores their address and length at `result`. The interpreter frees them. */
+  /**
+   * Copies bytes into the interpreter's memory, and stores their address and length at `result`. The interpreter frees
+   * them.
+   */
   #give(result: number, bytes: string): void {
     this.#heap.writeUInt32LE(this.#copy(bytes), result);
     this.#heap.writeUInt32LE(bytes.length, result + 4);

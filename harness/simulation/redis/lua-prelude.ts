@@ -1,9 +1,10 @@
 import { MAX_INSTRUCTIONS } from "./lua-engine.ts";
 
 /**
- * Lua setup code that adds Redis's scripting API to the interpreter, and caches compiled scripts. JavaScript calls its functions
- * through `getmetatable("").model`, so that scripts see no extra global. Each function returns a string, a number, nil, or a list that
- * starts with a RESP type character. The character `!` marks an error that aborted the script.
+ * Lua setup code that adds Redis's scripting API to the interpreter, and caches compiled scripts. JavaScript calls its
+ * functions through `getmetatable("").model`, so that scripts see no extra global. Each function returns a string, a
+ * number, nil, or a list that starts with a RESP type character. The character `!` marks an error that aborted the
+ * script.
  */
 export const PRELUDE = `
 local send, report, setresp, sha1hex = redis.pcall, redis.log, redis.setresp, redis.sha1hex

@@ -15,7 +15,10 @@ import { NotSimulatedError } from "./gaps.ts";
 import { LuaEngine, type LuaHost, type LuaValue } from "./lua-engine.ts";
 import { PRELUDE } from "./lua-prelude.ts";
 
-/** A Redis function library from FUNCTION LOAD. Each `Library` object is loaded separately, so copies share no Lua variables. */
+/**
+ * A Redis function library from FUNCTION LOAD. Each `Library` object is loaded separately, so copies share no Lua
+ * variables.
+ */
 export interface Library {
   name: string;
   code: string;
@@ -26,7 +29,9 @@ export interface Library {
 let engine: LuaEngine | undefined;
 /** Maps each compiled script and function library to its slot number in the Lua interpreter. */
 const slots = new Map<string | Library, number>();
-/** Bounds the script caches. A lock that interpolates its token into its Lua source sends a new script on every call. */
+/**
+ * Bounds the script caches. A lock that interpolates its token into its Lua source sends a new script on every call.
+ */
 const MAX_COMPILED = 400;
 
 /** Returns the shared Lua interpreter, and starts it on first use. */
@@ -58,8 +63,8 @@ const RETURNED_CALL =
   /(?:--)?\[(=*)\[.*?\]\1\]|--[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\b(return)(?=\s+(?:redis\.|server\.|r)call\b)/gs;
 
 /**
- * Prepares a script for compilation, by removing its `#!` line and inserting `nil or` into `return redis.call(…)`. That prevents a
- * tail call, which would lose the line number for error messages.
+ * Prepares a script for compilation, by removing its `#!` line and inserting `nil or` into `return redis.call(…)`. That
+ * prevents a tail call, which would lose the line number for error messages.
  */
 const sourceOf = (code: string) =>
   code.replace(/^#![^\n]*/, "").replace(RETURNED_CALL, (token, _, isReturn) => (isReturn ? "return nil or" : token));
@@ -86,14 +91,14 @@ interface Transcript {
 }
 
 /**
- * The last recorded execution of each Lua script with given keys and arguments, for memoization. Executions with long arguments, many
- * commands or random numbers are not kept.
+ * The last recorded execution of each Lua script with given keys and arguments, for memoization. Executions with long
+ * arguments, many commands or random numbers are not kept.
  */
 const transcripts = new Map<string, Transcript>();
 
 /**
- * Runs a Lua script, with memoization. Locks often repeat a script with the same arguments, for each server or renewal. The previous
- * run's commands are then replayed, and the slow interpreter runs only if a reply differs.
+ * Runs a Lua script, with memoization. Locks often repeat a script with the same arguments, for each server or renewal.
+ * The previous run's commands are then replayed, and the slow interpreter runs only if a reply differs.
  */
 export function runScript(script: string, keys: readonly string[], argv: readonly string[], host: LuaHost): Reply {
   const name = JSON.stringify([script.length, keys, argv]);
@@ -140,8 +145,8 @@ export function runFunction(
 }
 
 /**
- * Converts a script's result to a reply. An error that aborted the script gets the script's name and line, while an error that the
- * script returned is passed on unchanged.
+ * Converts a script's result to a reply. An error that aborted the script gets the script's name and line, while an
+ * error that the script returned is passed on unchanged.
  */
 function resultOf(value: LuaValue, name: () => string): Reply {
   if (!Array.isArray(value) || value[0] !== "!") return replyOf(value);
@@ -190,8 +195,8 @@ const OWNER_SCRIPT = new RegExp(
 );
 
 /**
- * Recognizes the script with which most locks release or renew: if the key holds the caller's token, DEL or PEXPIRE it. This lets the
- * server skip the Lua interpreter, which would dominate a job's CPU time.
+ * Recognizes the script with which most locks release or renew: if the key holds the caller's token, DEL or PEXPIRE it.
+ * This lets the server skip the Lua interpreter, which would dominate a job's CPU time.
  * @returns the script's two command names and its reply on a token mismatch, or undefined for any other script
  */
 export const ownerScript = memoizeByScript((script) => {

@@ -11,8 +11,8 @@ const ITEM_BYTES = 16;
 type Rank = (entry: StoredEntry & KeyAccessStats, nowMs: number) => number;
 
 /**
- * The ranking of each eviction policy. The lowest rank is evicted first. Real Redis ranks a sample of keys, and the simulation ranks
- * all.
+ * The ranking of each eviction policy. The lowest rank is evicted first. Real Redis ranks a sample of keys, and the
+ * simulation ranks all.
  */
 const RANKS: Readonly<Record<string, Rank>> = {
   lru: ({ usedInTurn }) => usedInTurn,
@@ -41,7 +41,10 @@ export class Memory {
     this.#changed[db]!.add(key);
   }
 
-  /** Evicts keys until memory use is within `limitBytes`, or the policy allows no more evictions. Returns whether the limit is met. */
+  /**
+   * Evicts keys until memory use is within `limitBytes`, or the policy allows no more evictions. Returns whether the
+   * limit is met.
+   */
   fitInto(limitBytes: number, policy: string, nowMs: number): boolean {
     if (this.#measure() <= limitBytes) return true;
     // Delete expired keys before evicting any, because a real server would already have removed them in the background.

@@ -23,13 +23,16 @@ export interface RedisModelOptions {
   nowMs: () => number;
   /** Schedules `run` at a time on the server's clock. Returns a function that cancels it. */
   schedule: (atMs: number, run: () => void) => () => void;
-  /** Called before each command runs, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
+  /**
+   * Called before each command runs, like `MONITOR`, but not for refused commands. Commands of a script have the client
+   * `lua`.
+   */
   onCommand?: (line: CommandLine) => void;
   /** Called when keys may have been lost without a command, as by eviction or a restart. */
   onKeysLost?: () => void;
   /**
-   * Called when a client uses a feature that is not simulated, after which the client gets an error reply. If unset, `receive` throws
-   * instead.
+   * Called when a client uses a feature that is not simulated, after which the client gets an error reply. If unset,
+   * `receive` throws instead.
    */
   onGap?: (gap: NotSimulatedError) => void;
   /** Whether to keep an undo log of changed values, so that `start` can roll the keys back to an earlier time. */
@@ -69,14 +72,17 @@ export interface Connection {
   close(): void;
 }
 
-/** The interval of Redis's active expiry cycle. The simulation runs the cycle only if expiry notifications are enabled. */
+/**
+ * The interval of Redis's active expiry cycle. The simulation runs the cycle only if expiry notifications are enabled.
+ */
 const SWEEP_EVERY_MS = 100;
 
 /**
  * An in-process simulation of one Redis server. It behaves like Redis 7.0, plus the newer commands that locks use.
  *
- * The model does no I/O: its owner supplies the clock and timers, and exchanges RESP bytes through `connect`. Commands are implemented
- * in `commands/`. This class dispatches them, and handles blocked clients, eviction, injected error states and restarts.
+ * The model does no I/O: its owner supplies the clock and timers, and exchanges RESP bytes through `connect`. Commands
+ * are implemented in `commands/`. This class dispatches them, and handles blocked clients, eviction, injected error
+ * states and restarts.
  */
 export class RedisModel {
   readonly #options: RedisModelOptions;
@@ -105,14 +111,15 @@ export class RedisModel {
   #lastClient = 0;
   #randomState = 1;
   /**
-   * A hook that returns the error with which the server refuses a command, such as OOM, or undefined to run the command. `isQueued` is
-   * true if the command is being queued after MULTI.
+   * A hook that returns the error with which the server refuses a command, such as OOM, or undefined to run the
+   * command. `isQueued` is true if the command is being queued after MULTI.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
   /** Commands that extend or override the standard command table on this server, as replicas and sentinels need. */
   serverCommands: CommandTable = {};
   /**
-   * The replication hook. It is called during a command, for each key that the command actually changes, but not when a key expires.
+   * The replication hook. It is called during a command, for each key that the command actually changes, but not when a
+   * key expires.
    */
   onChange: ((change: Change) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
@@ -215,8 +222,8 @@ export class RedisModel {
   }
 
   /**
-   * Puts the server into an error state, such as out of memory, in which it rejects the same commands as real Redis. Returns a
-   * function that ends the state.
+   * Puts the server into an error state, such as out of memory, in which it rejects the same commands as real Redis.
+   * Returns a function that ends the state.
    */
   beginTrouble(trouble: RedisErrorState): () => void {
     this.#troubles.push(trouble);
@@ -225,7 +232,10 @@ export class RedisModel {
     return () => void this.#troubles.splice(this.#troubles.indexOf(trouble), 1);
   }
 
-  /** Simulates a failover behind a stable address: existing connections now see a read-only replica, while new ones reach a primary. */
+  /**
+   * Simulates a failover behind a stable address: existing connections now see a read-only replica, while new ones
+   * reach a primary.
+   */
   demoteClients(): void {
     for (const client of this.#clients) client.isDemoted = !client.isSpared;
     for (const client of [...this.#waiting]) if (client.isDemoted) this.#drop(client, new ErrorReply(DEMOTED));
@@ -260,7 +270,10 @@ export class RedisModel {
     for (const client of this.#clients) client.flush();
   }
 
-  /** Rechecks the clients that are blocked on a condition other than a key, as with WAIT, and replies to those that can continue. */
+  /**
+   * Rechecks the clients that are blocked on a condition other than a key, as with WAIT, and replies to those that can
+   * continue.
+   */
   retryWaits(): void {
     for (const client of [...this.#waiting]) {
       const reply = client.wait?.keys.length === 0 ? client.wait.retry(this.#nowMs(), "") : undefined;
@@ -272,7 +285,8 @@ export class RedisModel {
 
   /**
    * Restarts after a crash.
-   * @param keysOfMs rolls the keys back to this time on the server's clock. -Infinity loses all keys, and the default loses none
+   * @param keysOfMs rolls the keys back to this time on the server's clock. -Infinity loses all keys, and the default
+   * loses none
    */
   start(keysOfMs = Number.POSITIVE_INFINITY): void {
     if (keysOfMs === Number.NEGATIVE_INFINITY) for (const database of this.#databases) database.clear();
@@ -288,7 +302,10 @@ export class RedisModel {
     if (evicted > 0) this.#options.onKeysLost?.();
   }
 
-  /** Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not exist. */
+  /**
+   * Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not
+   * exist.
+   */
   read(db: number, key: string): StoredEntry | undefined {
     return this.#databases[db]?.copy(key);
   }
@@ -494,8 +511,8 @@ export class RedisModel {
             ? "ERR Wrong number of args calling Redis command from script"
             : "ERR Unknown Redis command called from script",
         );
-      // Redis 7.0 rejects blocking commands in scripts, but later versions allow them. Report this as not simulated, rather than blame
-      // the lock.
+      // Redis 7.0 rejects blocking commands in scripts, but later versions allow them. Report this as not simulated,
+      // rather than blame the lock.
       if (BLOCKING.has(name)) throw new NotSimulatedError(`${name.toUpperCase()} in a script`, notAllowed);
       if (name.startsWith("xread") && withErrors(() => parseRead(words).blockMs !== undefined) === true)
         throw new NotSimulatedError(

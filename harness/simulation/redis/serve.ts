@@ -17,8 +17,8 @@ export async function serveModel(options: ServeOptions = {}): Promise<ServedMode
 }
 
 /**
- * Capture the real clock now, so that a test's fake timers do not affect the simulated server, just as they would not affect a real
- * one.
+ * Capture the real clock now, so that a test's fake timers do not affect the simulated server, just as they would not
+ * affect a real one.
  */
 const { timeOrigin } = performance;
 const sinceOriginMs = performance.now.bind(performance);

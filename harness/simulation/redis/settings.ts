@@ -1,7 +1,10 @@
 const NUMBER = /^-?\d+$/;
 const YES_OR_NO = /^(yes|no)$/;
 
-/** A configuration directive's default value, and the pattern of values that CONFIG SET accepts. Without a pattern, it is read-only. */
+/**
+ * A configuration directive's default value, and the pattern of values that CONFIG SET accepts. Without a pattern, it
+ * is read-only.
+ */
 type Directive = readonly [value: string, form?: RegExp];
 
 /** The configuration directives that affect the simulated server's behaviour. */
@@ -17,7 +20,8 @@ export const ACTIVE_DIRECTIVES: Readonly<Record<string, Directive>> = {
 };
 
 /**
- * Configuration directives about memory layout, disks and the event loop. The simulated Redis stores their values, but ignores them.
+ * Configuration directives about memory layout, disks and the event loop. The simulated Redis stores their values, but
+ * ignores them.
  */
 export const IDLE_DIRECTIVES: Readonly<Record<string, Directive>> = {
   appendfsync: ["everysec", /^(always|everysec|no)$/],

@@ -3,7 +3,10 @@ export interface ScoredMember {
   score: number;
 }
 
-/** Binary search: returns the index of the first item for which `isBefore` is false. All items for which it is true must come first. */
+/**
+ * Binary search: returns the index of the first item for which `isBefore` is false. All items for which it is true must
+ * come first.
+ */
 export function partitionPoint<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
   let low = 0;
   let high = items.length;

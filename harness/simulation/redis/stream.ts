@@ -11,7 +11,10 @@ export interface StreamEntry {
   id: StreamId;
   /** A flat list: name, value, name, value, ... */
   fields: readonly string[];
-  /** The number of the block that holds this entry. Redis stores entries in blocks, and `MAXLEN ~` removes only whole blocks. */
+  /**
+   * The number of the block that holds this entry. Redis stores entries in blocks, and `MAXLEN ~` removes only whole
+   * blocks.
+   */
   block: number;
 }
 
@@ -73,7 +76,10 @@ export class Stream {
     return this.entries.slice(start, start + count);
   }
 
-  /** Returns how many entries a consumer group has not read yet, or undefined if deleted entries make that impossible to tell. */
+  /**
+   * Returns how many entries a consumer group has not read yet, or undefined if deleted entries make that impossible to
+   * tell.
+   */
   lag({ lastDelivered, entriesRead }: ConsumerGroup): number | undefined {
     if (this.added === 0) return 0;
     const read =
@@ -97,7 +103,10 @@ export class Stream {
     return first !== undefined && this.lastDeletedId >= first.id && this.lastDeletedId >= id;
   }
 
-  /** Counts the entries ever added up to `id`. As in Redis, this is known only at the two ends of the stream, and undefined in between. */
+  /**
+   * Counts the entries ever added up to `id`. As in Redis, this is known only at the two ends of the stream, and
+   * undefined in between.
+   */
   private addedUpTo(id: StreamId): number | undefined {
     const first = this.entries[0];
     if (id === this.lastId || (!first && id < this.lastId)) return this.added;

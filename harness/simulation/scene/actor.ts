@@ -24,7 +24,10 @@ export interface ActorOptions {
   graceMs?: number | undefined;
 }
 
-/** One named process of a simulation. It keeps its identity across restarts, and restarts automatically, as under a process supervisor. */
+/**
+ * One named process of a simulation. It keeps its identity across restarts, and restarts automatically, as under a
+ * process supervisor.
+ */
 export class Actor implements InjectedWorker {
   readonly name: string;
   readonly group: string;
@@ -141,7 +144,8 @@ export class Actor implements InjectedWorker {
   signal(signal: NodeJS.Signals): void {
     const { process } = this;
     this.wasSignalled = true;
-    // Treat the process as ended right away. A real process takes a moment to die, and whatever it sends meanwhile must be ignored.
+    // Treat the process as ended right away. A real process takes a moment to die, and whatever it sends meanwhile must
+    // be ignored.
     if (signal === "SIGKILL" && process) this.ended({ signal });
     process?.signal(signal);
   }
@@ -160,7 +164,10 @@ export class Actor implements InjectedWorker {
     this.stage.after(graceMs, () => this.process === process && send("SIGKILL"));
   }
 
-  /** Pauses the process with SIGSTOP, and returns a function that ends this pause. If pauses overlap, the last to end resumes it. */
+  /**
+   * Pauses the process with SIGSTOP, and returns a function that ends this pause. If pauses overlap, the last to end
+   * resumes it.
+   */
   pause(): () => void {
     const { process } = this;
     if (this.pauses++ === 0) process?.signal("SIGSTOP");

@@ -2,9 +2,9 @@ import { UnavailableError } from "../../core/errors.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 
-// Restricts native addons, whose clocks, threads and sockets bypass the simulation. Known compute-only addons may run. Others fail to
-// load, so that their packages fall back to JavaScript. If that breaks a process, the run restarts with the addon loaded, but every
-// call to it is refused.
+// Restricts native addons, whose clocks, threads and sockets bypass the simulation. Known compute-only addons may run.
+// Others fail to load, so that their packages fall back to JavaScript. If that breaks a process, the run restarts with
+// the addon loaded, but every call to it is refused.
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -21,8 +21,8 @@ const OPTIONAL = matchPackages(
 );
 
 /**
- * Matches Prisma's query engine, which must not fail to load. Prisma loads it lazily, so the program would mistake the failure for a
- * database outage.
+ * Matches Prisma's query engine, which must not fail to load. Prisma loads it lazily, so the program would mistake the
+ * failure for a database outage.
  */
 const WITHOUT_FALLBACK = /query_engine[^/\\]*$/;
 

@@ -13,8 +13,8 @@ import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
 /**
- * A schedule can delay a command's reply so that an ordinary event, such as adding a job, happens meanwhile. That event waits this
- * long, so that the command reaches its server first.
+ * A schedule can delay a command's reply so that an ordinary event, such as adding a job, happens meanwhile. That event
+ * waits this long, so that the command reaches its server first.
  */
 const EVENT_DELAY_MS = 1;
 
@@ -31,8 +31,8 @@ interface FaultEvents {
  */
 export class AimedFaults {
   /**
-   * Triggers an ordinary event, such as adding a job or starting a worker, while a command is delayed. It resolves once the event has
-   * happened. The workload that offers such events sets this callback.
+   * Triggers an ordinary event, such as adding a job or starting a worker, while a command is delayed. It resolves once
+   * the event has happened. The workload that offers such events sets this callback.
    */
   onEvent: ((event: OrdinaryEvent) => Promise<void>) | undefined;
   isHoldingStep = false;
@@ -142,7 +142,10 @@ export class AimedFaults {
     });
   }
 
-  /** Injects a fault that is not tied to a command. A clock offset is never undone, because the jump back would be a second fault. */
+  /**
+   * Injects a fault that is not tied to a command. A clock offset is never undone, because the jump back would be a
+   * second fault.
+   */
   strikeAtMoment({ name, ms = 0 }: CommandFault, actor: Actor): void {
     const strikes: Partial<Record<CommandFault["name"], () => void>> = {
       "worker-kill": () => actor.kill(),
@@ -172,7 +175,9 @@ export class AimedFaults {
     this.heals.add(once);
   }
 
-  /** Starts a fault's duration only once `begins` resolves, because a real server takes time to enter the faulty state. */
+  /**
+   * Starts a fault's duration only once `begins` resolves, because a real server takes time to enter the faulty state.
+   */
   private once(begins: Promise<() => unknown>, begun: () => void, lasting: (heal: () => void) => void): void {
     const waiting = () => {};
     this.heals.add(waiting);
@@ -185,8 +190,8 @@ export class AimedFaults {
   }
 
   /**
-   * Makes Redis read-only for its existing connections. A real server cannot tell old connections from new, so it is briefly read-only
-   * for all.
+   * Makes Redis read-only for its existing connections. A real server cannot tell old connections from new, so it is
+   * briefly read-only for all.
    */
   private demote({ redisServer, up }: Link<Actor>): void {
     const { stage } = this;
@@ -196,8 +201,8 @@ export class AimedFaults {
   }
 
   /**
-   * Cuts a process's connections to a Redis server, and then breaks the same number of reconnects as soon as they send their first
-   * bytes.
+   * Cuts a process's connections to a Redis server, and then breaks the same number of reconnects as soon as they send
+   * their first bytes.
    */
   private breakHandshakes(struck: Link<Actor>, actor: Actor, how: "reset" | "closed"): void {
     const isHit = (link: Link<Actor>) =>
@@ -238,7 +243,9 @@ export class AimedFaults {
     };
   }
 
-  /** Starts a Redis outage that keeps the keys but flushes the script cache. Returns a function that ends the outage. */
+  /**
+   * Starts a Redis outage that keeps the keys but flushes the script cache. Returns a function that ends the outage.
+   */
   private takeRedisDown(server: number): () => void {
     const endOutage = this.refuseConnections(server);
     this.stage.flushScripts(server).catch(this.fail);
@@ -263,7 +270,10 @@ export class AimedFaults {
     };
   }
 
-  /** Refuses connections to PostgreSQL, as between a shutdown and the next start. Returns a function that reopens the port. */
+  /**
+   * Refuses connections to PostgreSQL, as between a shutdown and the next start. Returns a function that reopens the
+   * port.
+   */
   private closePostgresPort(): () => void {
     this.switchboard.postgresPortOutages += 1;
     return () => {
@@ -271,7 +281,10 @@ export class AimedFaults {
     };
   }
 
-  /** Simulates a failover that loses this command's write: snapshots the keys before the command, and restores them after its reply. */
+  /**
+   * Simulates a failover that loses this command's write: snapshots the keys before the command, and restores them
+   * after its reply.
+   */
   private failOver(link: Link<Actor>): void {
     const release = link.up.hold();
     const server = link.redisServer;

@@ -1,7 +1,7 @@
 import type { Babel, Node, Path } from "./syntax.ts";
 
-// A Babel plugin that gives class fields the same semantics as tsc does. jiti compiles TypeScript with Babel, whose legacy decorator
-// transform replaces each decorated field's initializer with a call that throws.
+// A Babel plugin that gives class fields the same semantics as tsc does. jiti compiles TypeScript with Babel, whose
+// legacy decorator transform replaces each decorated field's initializer with a call that throws.
 
 const isField = (node: Node): boolean => /^Class(Private)?Property$/.test(node.type) && !node.static;
 
@@ -15,7 +15,8 @@ export const classFieldsPlugin =
     const split = (member: Node): Node[] => {
       if (!isField(member) || !member.decorators?.length) return [member];
       const plain = { ...member, key: types.cloneNode(member.key), decorators: null };
-      // Like tsc, pass no property descriptor to a field decorator. NestJS relies on that to distinguish fields from parameters.
+      // Like tsc, pass no property descriptor to a field decorator. NestJS relies on that to distinguish fields from
+      // parameters.
       for (const decorator of member.decorators)
         decorator.expression = template.expression
           .ast`((decorate) => (target, key, found) => decorate(target, key, "initializer" in found ? void 0 : found))(${decorator.expression})`;

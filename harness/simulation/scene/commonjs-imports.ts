@@ -14,13 +14,17 @@ interface Statement extends Node {
 /** The `_blockHoist` priority that Babel gives to compiled imports and exports. */
 const IMPORTS = 3;
 
-/** @param wrapsNamespaces whether `esModuleInterop` is on. If not, `import * as express` yields the exported function itself */
+/**
+ * @param wrapsNamespaces whether `esModuleInterop` is on. If not, `import * as express` yields the exported function
+ * itself
+ */
 export const commonJsImportsPlugin =
   (wrapsNamespaces: boolean) =>
   ({ types }: Babel): object => {
     /**
-     * Babel hoists imports when it compiles them to `require`. A placeholder statement marks where each import stood, so that the
-     * `require` can be moved back there. The key is the source location, which both the import and its `require` have.
+     * Babel hoists imports when it compiles them to `require`. A placeholder statement marks where each import stood,
+     * so that the `require` can be moved back there. The key is the source location, which both the import and its
+     * `require` have.
      */
     const places = new Map<unknown, Node>();
 

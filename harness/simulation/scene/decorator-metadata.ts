@@ -1,8 +1,8 @@
 import type { Babel, Node, Path, SourceFile } from "./syntax.ts";
 
-// A Babel plugin that emits decorator type metadata as tsc does, which NestJS and TypeORM depend on. jiti's metadata differs for
-// enums, aliases and unions, and throws for types such as `Express.Multer.File`. So this plugin runs first, and removes the
-// annotations.
+// A Babel plugin that emits decorator type metadata as tsc does, which NestJS and TypeORM depend on. jiti's metadata
+// differs for enums, aliases and unions, and throws for types such as `Express.Multer.File`. So this plugin runs first,
+// and removes the annotations.
 
 interface TypeNode extends Node {
   id?: Node;
@@ -52,7 +52,9 @@ const unwrap = (parameter: Member): Member => {
 export const decoratorMetadataPlugin =
   (keepsNull: boolean) =>
   ({ types, template }: Babel): object => {
-    /** Maps this file's type-only names to their definitions. The value is undefined for interfaces and imported types. */
+    /**
+     * Maps this file's type-only names to their definitions. The value is undefined for interfaces and imported types.
+     */
     const typeNames = new Map<string, TypeNode | undefined>();
     let [byValue, common, className] = ["", "", ""];
 
@@ -61,7 +63,8 @@ export const decoratorMetadataPlugin =
 
     function serializeReference(typeName: TypeNode, aliases: readonly string[]): Node {
       const { name = "" } = typeName;
-      // A class's name is not yet bound while its decorators run, so resolve a self-reference through the decorator's target.
+      // A class's name is not yet bound while its decorators run, so resolve a self-reference through the decorator's
+      // target.
       if (name !== "" && name === className)
         return template.expression.ast`typeof $target === "function" ? $target : $target.constructor`;
       if (!typeNames.has(name)) return template.expression.ast`${byValue}(() => ${toExpression(typeName)})`;
@@ -152,7 +155,8 @@ export const decoratorMetadataPlugin =
         byValue = path.scope.generateUid("typeByValue");
         common = path.scope.generateUid("commonType");
         path.traverse({ ClassDeclaration: describeClass });
-        // There is no type checker, so emit a helper that inspects a name's runtime value to tell classes, enums and pure types apart.
+        // There is no type checker, so emit a helper that inspects a name's runtime value to tell classes, enums and
+        // pure types apart.
         path.node.body.push(
           template.statement.ast`function ${byValue}(read) {
             let value;

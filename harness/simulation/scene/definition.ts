@@ -16,7 +16,10 @@ import { watchedVitest } from "./vitest.ts";
 export interface SimulationRef {
   file: string;
   member: string;
-  /** If set, these `harness app --virtual` options define the simulation, and `file` is only the base for relative paths. */
+  /**
+   * If set, these `harness app --virtual` options define the simulation, and `file` is only the base for relative
+   * paths.
+   */
   app?: AppInVirtualTime | undefined;
 }
 
@@ -38,7 +41,10 @@ const optionsSchema = z.strictObject({
 
 export type CheckedOptions = z.infer<typeof optionsSchema>;
 
-/** The exports of `import "holdfast"` inside a simulation. The rest of the API is omitted, because it starts real processes. */
+/**
+ * The exports of `import "holdfast"` inside a simulation. The rest of the API is omitted, because it starts real
+ * processes.
+ */
 export const LIBRARY = { defineScenario, defineSimulation };
 
 let watched: Scene | undefined;
@@ -50,8 +56,8 @@ const ASSERT = {
 };
 
 /**
- * The substitute modules for the simulation's test code. `node:assert` and vitest are instrumented, so that each assertion is reported
- * as a property.
+ * The substitute modules for the simulation's test code. `node:assert` and vitest are instrumented, so that each
+ * assertion is reported as a property.
  */
 function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["provided"] {
   watched = scene;

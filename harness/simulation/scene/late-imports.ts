@@ -1,7 +1,7 @@
 import type { Node, SourceFile } from "./syntax.ts";
 
-// A Babel plugin that preserves line numbers. Babel hoists imports but keeps their original lines, so an import at the bottom of a
-// file would push all code below it. The plugin clears the location of each import that follows other code.
+// A Babel plugin that preserves line numbers. Babel hoists imports but keeps their original lines, so an import at the
+// bottom of a file would push all code below it. The plugin clears the location of each import that follows other code.
 
 const isImport = (statement: Node): boolean => "source" in statement && Boolean(statement.source);
 

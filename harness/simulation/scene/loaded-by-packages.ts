@@ -15,8 +15,8 @@ interface ProcessLoader {
 type NodeModule = Module & { _compile(source: string, file: string, ...rest: unknown[]): unknown };
 
 /**
- * Makes TypeORM and Knex load the user's files through the current simulated process's loader. Node's loader would share one copy
- * among all processes, with different class identities, and without TypeScript support.
+ * Makes TypeORM and Knex load the user's files through the current simulated process's loader. Node's loader would
+ * share one copy among all processes, with different class identities, and without TypeScript support.
  */
 export function redirectOrmImports(findLoader: () => ProcessLoader | undefined): void {
   const prototype = Module.prototype as NodeModule;
@@ -29,8 +29,8 @@ export function redirectOrmImports(findLoader: () => ProcessLoader | undefined):
     const led = LOADS_USER_FILES.test(file) ? source.replace(IMPORT_OF_A_PATH, "$$mport(") : source;
     return _compile.call(this, led, file, ...rest);
   };
-  // Dynamic `import(` calls are rewritten to `$mport(`. Define that globally, so that it also works in code built with `Function`, as
-  // in TypeORM.
+  // Dynamic `import(` calls are rewritten to `$mport(`. Define that globally, so that it also works in code built with
+  // `Function`, as in TypeORM.
   const importInProcess = (name: string | URL) =>
     findLoader()?.importFile(/^file:/.test(`${name}`) ? fileURLToPath(name) : `${name}`) ?? import(`${name}`);
   Object.defineProperty(globalThis, "$mport", { value: importInProcess });

@@ -1,6 +1,7 @@
-// The module loader of simulated processes. Node evaluates a module once per thread, but each simulated process needs a fresh copy at
-// every start, up to a thousand times a second. So each file is transpiled to CommonJS and compiled to a function once, and each
-// process's `Loader` calls that function again. Packages that are slow to evaluate can be left to Node, and shared.
+// The module loader of simulated processes. Node evaluates a module once per thread, but each simulated process needs a
+// fresh copy at every start, up to a thousand times a second. So each file is transpiled to CommonJS and compiled to a
+// function once, and each process's `Loader` calls that function again. Packages that are slow to evaluate can be left
+// to Node, and shared.
 
 import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, resolve as resolvePath } from "node:path";
@@ -35,8 +36,8 @@ export interface LoaderHost {
   /** Substitute modules by import name: `holdfast`, and the replaced Node built-ins. */
   provided: Readonly<Record<string, unknown>>;
   /**
-   * The `globalThis` of the modules that each process evaluates afresh: the user's own files, and any package for which `isLasting`
-   * returns false. Reusable modules see the real `globalThis`.
+   * The `globalThis` of the modules that each process evaluates afresh: the user's own files, and any package for which
+   * `isLasting` returns false. Reusable modules see the real `globalThis`.
    */
   global: object;
   /** Whether later processes may reuse this module, and the packages that it imports, without evaluating them again. */
@@ -93,12 +94,16 @@ export async function prepareLoader(): Promise<void> {
   areOrmImportsRedirected = true;
 }
 
-/** @param innerParameters names that keep their values if the code declares them again with `var`, as they do in CommonJS */
+/**
+ * @param innerParameters names that keep their values if the code declares them again with `var`, as they do in
+ * CommonJS
+ */
 function compileModule(file: string, code: string, isAsync: boolean, innerParameters = ""): Evaluate {
-  // Wrap the code in an inner function, so that it can declare its own `require` or `__dirname` without clashing with the parameters.
+  // Wrap the code in an inner function, so that it can declare its own `require` or `__dirname` without clashing with
+  // the parameters.
   const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function (${innerParameters}) {\n`;
-  // The head has its own line to preserve column numbers, which source maps and `assert.ok` need. For the same reason, the alias
-  // `$mport` has the length of `import`.
+  // The head has its own line to preserve column numbers, which source maps and `assert.ok` need. For the same reason,
+  // the alias `$mport` has the length of `import`.
   const position = { filename: file, lineOffset: -1 };
   return compileFunction(
     `${head}${code}\n}).call(this, ${innerParameters})`,
@@ -155,7 +160,10 @@ function asTypeScript(source: string, file: string): TransformOptions {
   return { ...withPlugins(source, plugins, emit), ts: true };
 }
 
-/** Builds jiti's transform options. jiti caches by source text alone, so the plugin settings are appended to the source as a comment. */
+/**
+ * Builds jiti's transform options. jiti caches by source text alone, so the plugin settings are appended to the source
+ * as a comment.
+ */
 function withPlugins(source: string, plugins: unknown[], settings: object = {}): TransformOptions {
   return { source: `${source}\n// plugins 3: ${JSON.stringify(settings)}`, babel: { plugins } };
 }
@@ -177,7 +185,10 @@ function syntaxErrorOf(json: string): string {
   return `${message.trim().split("\n")[0]} (line ${line})`;
 }
 
-/** Wraps a namespace that Node has loaded. Without the `__esModule` mark, translated code would copy all its exports at each `import * as`. */
+/**
+ * Wraps a namespace that Node has loaded. Without the `__esModule` mark, translated code would copy all its exports at
+ * each `import * as`.
+ */
 function markAsEsModule(namespace: Record<PropertyKey, unknown>): object {
   const marked = Object.create(null, {
     __esModule: { value: true },
@@ -190,8 +201,8 @@ function markAsEsModule(namespace: Record<PropertyKey, unknown>): object {
 }
 
 /**
- * Converts a CommonJS module's exports to the namespace that `import` returns. Only a TypeScript importer gets `exports.default` as
- * the default export, as with `tsc`.
+ * Converts a CommonJS module's exports to the namespace that `import` returns. Only a TypeScript importer gets
+ * `exports.default` as the default export, as with `tsc`.
  */
 function namespaceOf(exports: unknown, importer: string): unknown {
   if (Object(exports) !== exports) return { __esModule: true, default: exports };
@@ -223,8 +234,8 @@ function namespaceOf(exports: unknown, importer: string): unknown {
 }
 
 /**
- * The packages that all simulated processes share during a search, along with their imports. They are slow to evaluate, and keep their
- * state in the objects that they create. Every other package is evaluated again for each process.
+ * The packages that all simulated processes share during a search, along with their imports. They are slow to evaluate,
+ * and keep their state in the objects that they create. Every other package is evaluated again for each process.
  */
 export const SLOW_TO_LOAD = new RegExp(
   String.raw`[/\\]node_modules[/\\](${[
@@ -297,7 +308,10 @@ export class Loader {
     this.cache = viewAsObject(this.modules);
   }
 
-  /** Evaluates the main file of the process, and gives its exports. @param preloads files to run first, as `node --import` does */
+  /**
+   * Evaluates the main file of the process, and gives its exports. @param preloads files to run first, as
+   * `node --import` does
+   */
   start(file: string, preloads: readonly string[] = []): Promise<unknown> {
     this.mainFile = file;
     registerMain(this, this.host);
@@ -307,7 +321,10 @@ export class Loader {
     return run(preloads);
   }
 
-  /** Loads a file and returns its exports. Code under `require.main === module` runs only if this is the process's main file. */
+  /**
+   * Loads a file and returns its exports. Code under `require.main === module` runs only if this is the process's main
+   * file.
+   */
   async load(file: string): Promise<unknown> {
     const module = this.modules.get(file) ?? this.evaluate(file, true, []);
     await module.evaluated;

@@ -9,8 +9,8 @@ export const PROGRAM_ESCAPES: EscapeOptions = {
 };
 
 /**
- * Blocks further APIs when whole programs are simulated: BroadcastChannel, `process.chdir` and native addons. Lock simulations allow
- * these.
+ * Blocks further APIs when whole programs are simulated: BroadcastChannel, `process.chdir` and native addons. Lock
+ * simulations allow these.
  */
 export function closeProgramEscapes(): void {
   replace(globalThis, "BroadcastChannel", () => refuseCall("BroadcastChannel"));

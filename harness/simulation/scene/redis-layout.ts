@@ -4,7 +4,9 @@ import { REDIS_ADDRESS } from "../../redis/default-address.ts";
 
 /** The Redis servers of a simulation. */
 export interface RedisLayout {
-  /** The first server backs `sim.redis` and every undeclared address. A replica's `primary` is an index into this list. */
+  /**
+   * The first server backs `sim.redis` and every undeclared address. A replica's `primary` is an index into this list.
+   */
   servers: { address: string; primary?: number | undefined }[];
   /** Maps each alias address to its server's main address. */
   aliases: Record<string, string>;

@@ -23,8 +23,8 @@ const resolvedInFolder = new Map<string, Resolved>();
 const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<string, Resolved>() };
 
 /**
- * Returns the resolution cache for an importing file. A large service resolves ten thousand imports per start, so a per-file lookup
- * avoids rebuilding the directory's cache key.
+ * Returns the resolution cache for an importing file. A large service resolves ten thousand imports per start, so a
+ * per-file lookup avoids rebuilding the directory's cache key.
  */
 const findResolved = (from: string, way: "import" | "require"): Resolved =>
   resolvedInFile[way].getOrInsertComputed(from, () => {
@@ -33,8 +33,8 @@ const findResolved = (from: string, way: "import" | "require"): Resolved =>
   });
 
 /**
- * Resolves an import specifier to a file. Packages are also looked up from the working directory, because Holdfast's bundled
- * simulations live outside the user's project.
+ * Resolves an import specifier to a file. Packages are also looked up from the working directory, because Holdfast's
+ * bundled simulations live outside the user's project.
  */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
   const file = findResolved(from, way).getOrInsertComputed(name, () => {
@@ -79,7 +79,10 @@ function findFile(name: string, parent: string, way: "import" | "require", impor
   );
 }
 
-/** Resolves a `#name` import that package.json maps to a Node built-in. The usual resolvers fail on these, because they expect a file. */
+/**
+ * Resolves a `#name` import that package.json maps to a Node built-in. The usual resolvers fail on these, because they
+ * expect a file.
+ */
 function findImportedBuiltin(name: string, from: string, way: "import" | "require"): string | undefined {
   const folder = dirname(from);
   const manifest = join(folder, "package.json");

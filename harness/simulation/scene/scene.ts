@@ -47,9 +47,9 @@ export interface Crash {
 }
 
 /**
- * The state of one simulation run, in virtual or real time. A scene owns the processes and connection routing (`switchboard`), the
- * command log (`traffic`), the fault injector and the properties. It ends at the first new violation, and `observed` returns the
- * result. The user's test drives it through the `sim` object of `sim.ts`.
+ * The state of one simulation run, in virtual or real time. A scene owns the processes and connection routing
+ * (`switchboard`), the command log (`traffic`), the fault injector and the properties. It ends at the first new
+ * violation, and `observed` returns the result. The user's test drives it through the `sim` object of `sim.ts`.
  */
 export class Scene {
   readonly stage: SimulationStage;
@@ -70,7 +70,9 @@ export class Scene {
   readonly timeoutsMs = new Set<number>();
   /** Called when a process begins to listen, or ends. */
   readonly onListening = new Set<() => void>();
-  /** `runs` counts the `sim.run` calls in progress. `windowMs` sums the planned durations of all `sim.run` calls so far. */
+  /**
+   * `runs` counts the `sim.run` calls in progress. `windowMs` sums the planned durations of all `sim.run` calls so far.
+   */
   runs = 0;
   windowMs = 0;
   hasSettled = false;
@@ -90,7 +92,9 @@ export class Scene {
   /** The first crash after a fault. */
   firstCrash: Crash | undefined;
   readonly remarks: VerdictCaveats = { warnings: {}, limits: [], assumptions: [], masked: [] };
-  /** Disables busy-loop detection, because the test has created a backlog that legitimately keeps the processes busy. */
+  /**
+   * Disables busy-loop detection, because the test has created a backlog that legitimately keeps the processes busy.
+   */
   mayBeBusy = false;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
@@ -111,8 +115,8 @@ export class Scene {
       timeline: this.timeline,
       nowMs: () => stage.nowMs(),
       hasReplicas: (server) => stage.layout.servers.some(({ primary }) => primary === server),
-      // Faults are injected only during `sim.run`. A real replay relaxes this, because its commands may arrive slightly earlier than
-      // in virtual time.
+      // Faults are injected only during `sim.run`. A real replay relaxes this, because its commands may arrive slightly
+      // earlier than in virtual time.
       isOpen: () => !this.isOver && (this.runs > 0 || (steering !== undefined && !this.hasSettled)),
       strike: (...args) => this.faults.strike(...args),
       closed: (link) => this.switchboard.links.delete(link),
@@ -199,7 +203,8 @@ export class Scene {
     } else if (!wasSignalled) {
       const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);
       const lines = exit.error === undefined ? this.output.entries.filter(isTelling).slice(-LAST_LINES) : [];
-      // Prefer the last output line that looks like an error. The very last line is often just one of the error's printed fields.
+      // Prefer the last output line that looks like an error. The very last line is often just one of the error's
+      // printed fields.
       const last = lines.findLast(({ text }) => looksLikeError(text)) ?? lines.at(-1);
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${redactAndTruncate(stripVTControlCharacters(last.text), 300)}` : ""}`;
       this.violate(
@@ -210,8 +215,8 @@ export class Scene {
   }
 
   /**
-   * Handles an exception from the test code, or a process's failed assertion. It becomes a violation, unless it is one of Holdfast's
-   * own errors.
+   * Handles an exception from the test code, or a process's failed assertion. It becomes a violation, unless it is one
+   * of Holdfast's own errors.
    */
   threw(error: unknown): void {
     if (error instanceof UsageError) this.fail(error);
@@ -234,7 +239,10 @@ export class Scene {
     this.isOver = true;
   }
 
-  /** Reports a violation and ends the run, unless the violation matches a known finding, in which case the run continues. */
+  /**
+   * Reports a violation and ends the run, unless the violation matches a known finding, in which case the run
+   * continues.
+   */
   violateUnlessKnown(violation: Violation): void {
     if (!this.isOver && !this.passOver(violation)) this.violate(violation);
   }

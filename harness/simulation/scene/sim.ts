@@ -25,9 +25,15 @@ const MAX_PROCESSES = 1_000;
 /** A test that awaits anything but a `sim` method for this long is considered hung. */
 const TEST_HANG_TIMEOUT_MS = 600_000;
 const LISTENS_WITHIN_MS = 60_000;
-/** How long a request waits for a group's slower processes to listen once one is ready. The others may be standbys that never listen. */
+/**
+ * How long a request waits for a group's slower processes to listen once one is ready. The others may be standbys that
+ * never listen.
+ */
 const STARTS_TOGETHER_MS = 1_000;
-/** The assumed duration of `sim.run(fn)`, which bounds the length of faults. The actual duration depends on the faults themselves. */
+/**
+ * The assumed duration of `sim.run(fn)`, which bounds the length of faults. The actual duration depends on the faults
+ * themselves.
+ */
 const WINDOW_OF_FUNCTION_MS = 60_000;
 
 const mistake = (message: string) => new UsageError(message, { code: "BAD_SIMULATION" });
@@ -205,12 +211,14 @@ export async function fetchFrom(
   path: string,
   init?: RequestInit,
 ): Promise<Response> {
-  // In a real replay, wait for a process that is still starting, so that the request reaches the same process as in virtual time.
+  // In a real replay, wait for a process that is still starting, so that the request reaches the same process as in
+  // virtual time.
   const first = () => actors.find(({ ports, isStarting }) => ports.size > 0 || (scene.steering && isStarting));
   const listening = () => (first()?.ports.size ? first() : undefined);
   if (!listening())
     await waitUntil(scene, LISTENS_WITHIN_MS, () => !!listening() || !actors.some(({ isExpected }) => isExpected));
-  // Processes that start together do not listen at the same moment. Wait briefly, so that the fastest does not get all early requests.
+  // Processes that start together do not listen at the same moment. Wait briefly, so that the fastest does not get all
+  // early requests.
   const isNextReady = () => !actors.find(({ ports, isStarting }) => ports.size > 0 || isStarting)?.isStarting;
   const ready = listening();
   const leftMs = ready ? ready.readyAtMs + STARTS_TOGETHER_MS - scene.stage.nowMs() : 0;

@@ -73,8 +73,8 @@ export interface StagedPostgres {
 }
 
 /**
- * The environment in which a simulation runs: either virtual time, or real processes with a real Redis. Faults and properties use only
- * this interface, so they work in both.
+ * The environment in which a simulation runs: either virtual time, or real processes with a real Redis. Faults and
+ * properties use only this interface, so they work in both.
  */
 export interface SimulationStage {
   /** The user's environment, without the addresses of the simulated servers. */
@@ -100,10 +100,15 @@ export interface SimulationStage {
   countEvents?(): number;
   /** Discards this run, and restarts its schedule. Available only in virtual time. */
   beginAgain?(): void;
-  /** Makes a server act as a read-only replica for its existing connections. Available only with the simulated Redis. */
+  /**
+   * Makes a server act as a read-only replica for its existing connections. Available only with the simulated Redis.
+   */
   demote?(server: number): void;
   flushScripts(server: number): Promise<void>;
-  /** Puts a Redis server into an error state, such as out of memory, for about `ms`. Resolves with a function that ends the state. */
+  /**
+   * Puts a Redis server into an error state, such as out of memory, for about `ms`. Resolves with a function that ends
+   * the state.
+   */
   trouble(server: number, trouble: RedisErrorState, ms: number): Promise<() => unknown>;
   /** Makes a replica fall behind. Returns the function that lets it catch up. */
   lag(server: number): Promise<() => unknown>;

@@ -2,15 +2,18 @@ import type { CommandPlace } from "../../contracts/command-fault.ts";
 import type { TimedCommand } from "../../search/observed.ts";
 import type { SimulationStage } from "./stage.ts";
 
-/** How long a real replay waits for an earlier command of the recorded virtual run, before it continues without that command. */
+/**
+ * How long a real replay waits for an earlier command of the recorded virtual run, before it continues without that
+ * command.
+ */
 const MAX_ORDER_WAIT_MS = 1_000;
 const POLL_INTERVAL_MS = 2;
 
 const keyOf = ({ process, command, nth }: CommandPlace): string => `${process} ${command} ${nth}`;
 
 /**
- * Makes a real run send its commands in the order of a recorded virtual run. Otherwise a different process might take a job, and a
- * fault would miss its target. It only delays commands and test code, as a slow network could.
+ * Makes a real run send its commands in the order of a recorded virtual run. Otherwise a different process might take a
+ * job, and a fault would miss its target. It only delays commands and test code, as a slow network could.
  */
 export class Steering {
   private readonly order: readonly TimedCommand[];
@@ -32,8 +35,8 @@ export class Steering {
   admit(place: CommandPlace, go: () => void): void {
     const { stage, waiting } = this;
     const number = this.numbers.get(keyOf(place)) ?? -1;
-    // Do not delay a command that is unrecorded, overdue, or a duplicate of a waiting one, as when two connections send it
-    // concurrently.
+    // Do not delay a command that is unrecorded, overdue, or a duplicate of a waiting one, as when two connections send
+    // it concurrently.
     if (number < this.next || waiting.has(number)) {
       go();
       return;
@@ -47,13 +50,17 @@ export class Steering {
       this.next = Math.max(this.next, number + 1);
       this.reach(this.order[number]!.atMs);
       go();
-      // Wait 1 ms before releasing the next command. It may use another connection, and Redis must read this command first.
+      // Wait 1 ms before releasing the next command. It may use another connection, and Redis must read this command
+      // first.
       stage.after(1, () => waiting.get(this.next)?.());
     });
     if (number === this.next) waiting.get(number)!();
   }
 
-  /** Calls `act` once the replay has advanced by `ms` of the recorded run's time, including the commands sent in that time. */
+  /**
+   * Calls `act` once the replay has advanced by `ms` of the recorded run's time, including the commands sent in that
+   * time.
+   */
   after(ms: number, act: () => void): void {
     const { stage } = this;
     const dueMs = this.reachedMs + ms;

@@ -11,7 +11,10 @@ import { FIRST_ADDRESS } from "./redis-layout.ts";
 import type { SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
-/** Routes each connection in a simulation to Redis, PostgreSQL, a stub or another process. No connection reaches an outside host. */
+/**
+ * Routes each connection in a simulation to Redis, PostgreSQL, a stub or another process. No connection reaches an
+ * outside host.
+ */
 export class Switchboard {
   readonly actors: Actor[] = [];
   /** The ports on which the user's test code listens, each with its connection handler. */
@@ -71,7 +74,8 @@ export class Switchboard {
   /**
    * Finds the handler for a new connection, or undefined to refuse it.
    * @param from the connecting process, or undefined for the test code
-   * @param isNoRedis set if the client is known not to speak Redis, so a closed port can refuse it without waiting for its first bytes
+   * @param isNoRedis set if the client is known not to speak Redis, so a closed port can refuse it without waiting for
+   * its first bytes
    */
   route(from: Actor | undefined, host: string, port: number, isNoRedis = false): ConnectionAcceptor | undefined {
     const to = (
@@ -112,7 +116,10 @@ export class Switchboard {
     return (owner?.ports ?? this.ownPorts).get(port);
   }
 
-  /** Picks one of a host's listening processes, round-robin. If that process does not listen on `port`, its first port is used. */
+  /**
+   * Picks one of a host's listening processes, round-robin. If that process does not listen on `port`, its first port
+   * is used.
+   */
   private pickRoundRobin(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
     const listening = actors.filter(({ ports }) => ports.size > 0);
     const turn = this.turns.getOrInsertComputed(host, () => 0);
@@ -163,8 +170,8 @@ export class Switchboard {
   }
 
   /**
-   * Routes a connection by sniffing its first bytes for the Redis or PostgreSQL protocol, because projects use arbitrary host names
-   * and ports.
+   * Routes a connection by sniffing its first bytes for the Redis or PostgreSQL protocol, because projects use
+   * arbitrary host names and ports.
    */
   private routeByProtocol(
     client: ByteConnection,
@@ -190,7 +197,8 @@ export class Switchboard {
       server = CLOSED;
       client.lost();
     };
-    // Refuse a client that stays silent. It probably uses an unsupported protocol in which the server speaks first, such as MySQL's.
+    // Refuse a client that stays silent. It probably uses an unsupported protocol in which the server speaks first,
+    // such as MySQL's.
     const cancel = this.stage.after(SILENT_MS, refuse);
     return {
       receive: (bytes) => {

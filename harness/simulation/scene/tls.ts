@@ -2,8 +2,8 @@ import net from "node:net";
 import tls from "node:tls";
 
 /**
- * Makes `tls.connect` return an unencrypted connection. Both ends are inside the simulation, and fault injection must be able to parse
- * the commands.
+ * Makes `tls.connect` return an unencrypted connection. Both ends are inside the simulation, and fault injection must
+ * be able to parse the commands.
  */
 export function withoutEncryption(): void {
   const connect = (...args: unknown[]) => {

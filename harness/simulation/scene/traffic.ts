@@ -55,11 +55,17 @@ export interface TrafficOptions {
   isOpen(): boolean;
   strike(fault: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void;
   closed(link: Link<Actor>): void;
-  /** A hook that can delay a command: it calls `go` when the command may be sent. Without it, commands are sent immediately. */
+  /**
+   * A hook that can delay a command: it calls `go` when the command may be sent. Without it, commands are sent
+   * immediately.
+   */
   admit?: ((place: CommandPlace, go: () => void) => void) | undefined;
 }
 
-/** Observes and counts the commands that processes send, and injects each scheduled fault when its target command appears. */
+/**
+ * Observes and counts the commands that processes send, and injects each scheduled fault when its target command
+ * appears.
+ */
 export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly struck: CommandFault[] = [];
   /** The injection time of each fault in `struck`. */
@@ -72,8 +78,8 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly requests = new RequestLog();
   shape = 0;
   /**
-   * Whether the commands of helper processes, such as a job producer, may be delayed to race with an ordinary event, such as a worker
-   * starting. Helper processes are still exempt from all other faults.
+   * Whether the commands of helper processes, such as a job producer, may be delayed to race with an ordinary event,
+   * such as a worker starting. Helper processes are still exempt from all other faults.
    */
   targetsSpared = false;
   /** Called with the connection of every request, including the test code's own requests. */
@@ -264,8 +270,8 @@ function findTraitsOfLink({ isToPostgres, isToReceiver }: Link<Actor>, isOnTable
 const knownTraits = new Map<string, CommandTrait[]>();
 
 /**
- * Classifies a Redis command, for example as a write, to decide which faults apply. A script inherits the traits of the commands that
- * it called.
+ * Classifies a Redis command, for example as a write, to decide which faults apply. A script inherits the traits of the
+ * commands that it called.
  */
 function findTraits(name: string, subcommand: string | undefined, inner: string, hasReplicas: boolean): CommandTrait[] {
   const writes = isWrite(name, subcommand);
@@ -288,8 +294,8 @@ function findTraits(name: string, subcommand: string | undefined, inner: string,
 }
 
 /**
- * Whether a sent command is a fault's target. Counterexamples from 0.2.0 may contain unredacted URLs, so the redacted target matches
- * too.
+ * Whether a sent command is a fault's target. Counterexamples from 0.2.0 may contain unredacted URLs, so the redacted
+ * target matches too.
  */
 const isCommand = (aimedAt: string, sent: string): boolean =>
   aimedAt === sent || redactSecretPatterns(aimedAt) === sent;

@@ -14,10 +14,16 @@ const PACKAGE = "thread-stream";
 let host: LoaderHost | undefined;
 let isWriting = false;
 
-/** Whether a pino transport is writing. Its output counts even after `process.exit`, because a real transport is flushed on exit. */
+/**
+ * Whether a pino transport is writing. Its output counts even after `process.exit`, because a real transport is flushed
+ * on exit.
+ */
 export const isTransportWriting = (): boolean => isWriting;
 
-/** Returns a loader host that substitutes `TransportStream` for the thread-stream package, and patches Node's own loader likewise. */
+/**
+ * Returns a loader host that substitutes `TransportStream` for the thread-stream package, and patches Node's own loader
+ * likewise.
+ */
 export function withTransports(given: LoaderHost): LoaderHost {
   if (!host) replace(Module, "_load", ([name], real) => (name === PACKAGE ? TransportStream : real()));
   host = given;

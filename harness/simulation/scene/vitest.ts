@@ -11,8 +11,8 @@ type Expect = (...args: unknown[]) => unknown;
 const loaded = new Map<string, object>();
 
 /**
- * Returns vitest with an `expect` that reports each call site. vitest is loaded once per thread, because it is slow to load and is not
- * under test.
+ * Returns vitest with an `expect` that reports each call site. vitest is loaded once per thread, because it is slow to
+ * load and is not under test.
  * @param wantsPlace returns false while an assertion is part of another property, and should not be reported separately
  */
 export function watchedVitest(
@@ -28,8 +28,8 @@ export function watchedVitest(
       if (place) called(place);
       return target(...args);
     };
-    // `expect.soft` and `expect.poll` work only inside a vitest test. Treat `soft` as a plain `expect`, since the first violation ends
-    // the run anyway.
+    // `expect.soft` and `expect.poll` work only inside a vitest test. Treat `soft` as a plain `expect`, since the first
+    // violation ends the run anyway.
     const expect: Expect = new Proxy(vitest.expect, {
       apply,
       get: (target, name) => (name === "soft" ? expect : name === "poll" ? refusePoll : Reflect.get(target, name)),

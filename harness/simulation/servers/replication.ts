@@ -19,8 +19,8 @@ interface Log {
 }
 
 /**
- * A simulated Redis primary or replica. A replica polls its primary for the replication log's length, and then reads the new entries
- * directly from memory. The poll goes through the fault proxy, so network faults cause replication lag.
+ * A simulated Redis primary or replica. A replica polls its primary for the replication log's length, and then reads
+ * the new entries directly from memory. The poll goes through the fault proxy, so network faults cause replication lag.
  */
 export class ReplicatingNode {
   readonly server: SimulatedServer;
@@ -118,7 +118,8 @@ export class ReplicatingNode {
           ? ["slave", "127.0.0.1", this.primary.port, "connected", this.offset]
           : ["master", this.log.changes.length, []],
     },
-    // A simplified PSYNC: it takes the replica's name and offset, waits for new writes, and returns the replication log's length.
+    // A simplified PSYNC: it takes the replica's name and offset, waits for new writes, and returns the replication
+    // log's length.
     psync: {
       arity: 3,
       run: ({ args: [, name, from] }) => {
@@ -175,7 +176,9 @@ function replyWhen(isReady: () => boolean, reply: () => Reply, timeoutMs = 0): R
   return wait;
 }
 
-/** Connects the current simulated server to another one. On a disconnect, pending commands fail instead of being resent. */
+/**
+ * Connects the current simulated server to another one. On a disconnect, pending commands fail instead of being resent.
+ */
 export function connectServers(port: number, retryMs: number): Redis {
   const link = new Redis({
     port,

@@ -6,9 +6,9 @@ import { NotSimulatedError } from "../redis/commands/server.ts";
 import { connectServers, ReplicatingNode } from "./replication.ts";
 import { ownedServer, type SimulatedServer } from "./servers.ts";
 
-// Simulates Redis Sentinel's client-visible behaviour. Each sentinel pings all nodes and other sentinels through the fault proxy, so
-// partitions affect it realistically. There is no leader election: the first sentinel with a quorum promotes a replica, which always
-// succeeds.
+// Simulates Redis Sentinel's client-visible behaviour. Each sentinel pings all nodes and other sentinels through the
+// fault proxy, so partitions affect it realistically. There is no leader election: the first sentinel with a quorum
+// promotes a replica, which always succeeds.
 
 /** A node or a sentinel, with the port at which the others find it. */
 type MonitoredServer = Pick<ReplicatingNode, "server" | "port">;
@@ -24,8 +24,8 @@ interface Group {
   nodes: readonly ReplicatingNode[];
   sentinels: Sentinel[];
   /**
-   * Each server's latest view of which node is the primary. Data nodes relay this view too, because real sentinels exchange it over
-   * the data nodes' pub/sub channels.
+   * Each server's latest view of which node is the primary. Data nodes relay this view too, because real sentinels
+   * exchange it over the data nodes' pub/sub channels.
    */
   known: Map<MonitoredServer, Configuration>;
   onPromotion(primary: ReplicatingNode, former: ReplicatingNode): void;
@@ -127,8 +127,8 @@ class Sentinel implements MonitoredServer {
   }
 
   /**
-   * Reconfigures a node that has just answered a ping: promotes it if the primary is down, or else makes it follow the current
-   * primary.
+   * Reconfigures a node that has just answered a ping: promotes it if the primary is down, or else makes it follow the
+   * current primary.
    */
   private giveRole(node: ReplicatingNode, upForMs: number): void {
     const { primary } = this.configuration;

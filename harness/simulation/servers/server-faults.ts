@@ -15,8 +15,8 @@ const WITHOUT_KEYS = Number.NEGATIVE_INFINITY;
 const keysAfter = ({ parameters }: PlannedFault) => (parameters.emptied === "no" ? undefined : WITHOUT_KEYS);
 
 /**
- * How each Redis server fault is simulated. "as on a real server" reuses the real implementation, which needs only commands and
- * signals. Worker and network faults always reuse theirs, so they have no entry.
+ * How each Redis server fault is simulated. "as on a real server" reuses the real implementation, which needs only
+ * commands and signals. Worker and network faults always reuse theirs, so they have no entry.
  */
 const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server" | "not simulated">> = {
   "redis-pause": "as on a real server",
@@ -162,15 +162,16 @@ const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
 /**
- * Describes the first part of a plan that cannot be simulated, such as `The fault worker-slow`. Returns undefined if there is none.
+ * Describes the first part of a plan that cannot be simulated, such as `The fault worker-slow`. Returns undefined if
+ * there is none.
  */
 export function notSimulated({ rounds, topology, load, arms }: LockPlan): string | undefined {
   if (arms.some(({ lock }) => isBridged(lock))) return "A lock in another language";
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
-  // An unthrottled acquire-release loop with no contended keys and no cycle limit measures only CPU speed. That cannot be simulated,
-  // because code takes no virtual time.
+  // An unthrottled acquire-release loop with no contended keys and no cycle limit measures only CPU speed. That cannot
+  // be simulated, because code takes no virtual time.
   const measuresCode = load.kind === "max" && load.cycles === undefined && load.hotKeys === undefined;
   return measuresCode ? SPEED_OF_CODE : undefined;
 }

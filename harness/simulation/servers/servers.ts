@@ -11,7 +11,9 @@ const SIMULATED_VERSION = "7.0";
 
 interface ServerOptions {
   port?: number;
-  /** Whether to keep an undo log, so that the server can restart with the keys of an earlier time. This costs CPU time. */
+  /**
+   * Whether to keep an undo log, so that the server can restart with the keys of an earlier time. This costs CPU time.
+   */
   remembers?: boolean;
   /** The source IP address of the server's outgoing connections, by which the fault proxy identifies it. */
   address?: string;
@@ -92,8 +94,8 @@ export class SimulatedServer implements Listener {
       finish();
       return { process, receive() {}, finished() {}, lost() {} };
     }
-    // Name each connection by its address, as a real server does. Holdfast's own connection gets a fixed name, so that the command
-    // trace can recognize it.
+    // Name each connection by its address, as a real server does. Holdfast's own connection gets a fixed name, so that
+    // the command trace can recognize it.
     const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
     this.connectedNs.set(name, this.time.nowNs);
     const connection = this.model.connect(send, finish, name, isSpared);
@@ -131,16 +133,17 @@ export class SimulatedServer implements Listener {
 }
 
 /**
- * A client counts as flooding once it has sent the same command more than this many times, each within `PAUSE_MS` of the previous
- * reply.
+ * A client counts as flooding once it has sent the same command more than this many times, each within `PAUSE_MS` of
+ * the previous reply.
  */
 const FLOOD_REPEATS = 10;
 const PAUSE_MS = 15;
 const FLOOD_DELAY_MS = 20;
 
 /**
- * Returns a function that computes a reply's delay in ms, to throttle tight loops. A lock that renews nonstop sends thousands of
- * commands a second, which is slow to simulate. Throttled, it sends 50, which the checks still report as excessive.
+ * Returns a function that computes a reply's delay in ms, to throttle tight loops. A lock that renews nonstop sends
+ * thousands of commands a second, which is slow to simulate. Throttled, it sends 50, which the checks still report as
+ * excessive.
  */
 export function floodDelay(): (line: CommandLine) => number {
   const last = new Map<string, { repliedMs: number; repeats: number }>();
@@ -156,10 +159,13 @@ export function floodDelay(): (line: CommandLine) => number {
   };
 }
 
-// `OwnedServer` and `SimulatedNode` are classes to save memory. V8 allocates an object literal's getters in the old generation, where
-// they would keep a whole round's state alive until the next full garbage collection.
+// `OwnedServer` and `SimulatedNode` are classes to save memory. V8 allocates an object literal's getters in the old
+// generation, where they would keep a whole round's state alive until the next full garbage collection.
 
-/** Adapts a simulated server to `RedisServer`. It implements only the members that the run and the real servers' fault code use. */
+/**
+ * Adapts a simulated server to `RedisServer`. It implements only the members that the run and the real servers' fault
+ * code use.
+ */
 export const ownedServer = (server: SimulatedServer) => new OwnedServer(server) as unknown as RedisServer;
 
 class OwnedServer implements Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> {

@@ -3,7 +3,8 @@ import { type Callee, type Caller, callerOf } from "../../traffic/places/caller.
 import { currentSimulation } from "./current-simulation.ts";
 import type { VirtualEvent } from "./virtual-time.ts";
 
-// The objects that `setTimeout` and `setImmediate` return. They have the names of Node's classes, and the members that libraries read.
+// The objects that `setTimeout` and `setImmediate` return. They have the names of Node's classes, and the members that
+// libraries read.
 
 export type Callback = (...args: unknown[]) => void;
 
@@ -13,7 +14,9 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const LONG_TIMER_MS = 2_000;
 let lastTimerId = 0;
 
-/** The timers whose numeric id was taken, as with `Number(timer)`. `clearTimeout` accepts that id in place of the timer. */
+/**
+ * The timers whose numeric id was taken, as with `Number(timer)`. `clearTimeout` accepts that id in place of the timer.
+ */
 export const timersById = new Map<number, Timeout>();
 
 export class Timeout {
@@ -61,8 +64,8 @@ export class Timeout {
     try {
       if (callback) this.context.runInAsyncScope(callback, this, ...this.args);
     } finally {
-      // As in Node, decide only after the callback whether to repeat, because old libraries change `_repeat` or `_idleTimeout` from
-      // within it.
+      // As in Node, decide only after the callback whether to repeat, because old libraries change `_repeat` or
+      // `_idleTimeout` from within it.
       if (this.repeats && !this.event) this.arm();
       if (this._repeat && !this.repeats) this.disarm();
       this._destroyed = !this.event;

@@ -4,7 +4,9 @@ import type { ClockChange } from "../../faults/fault.ts";
 import type { Callee, Caller } from "../../traffic/places/caller.ts";
 import { Opaque } from "./opaque.ts";
 
-/** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
+/**
+ * The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch.
+ */
 export const EPOCH_MS = 1_767_225_600_000;
 
 /** The name of the simulated process that runs Holdfast's own code. */
@@ -25,15 +27,18 @@ export interface VirtualEvent {
 const SOON_NS = 1e6;
 
 /**
- * After this many `setImmediate` calls at one instant, further ones are delayed by `LATE_TURN_NS`. Otherwise a `setImmediate` loop
- * would freeze virtual time.
+ * After this many `setImmediate` calls at one instant, further ones are delayed by `LATE_TURN_NS`. Otherwise a
+ * `setImmediate` loop would freeze virtual time.
  */
 const MAX_TURNS_AT_ONCE = 100;
 const LATE_TURN_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
-/** The heartbeat for the parent process's watchdog. Called with true before each event, and with false when a simulation ends. */
+/**
+ * The heartbeat for the parent process's watchdog. Called with true before each event, and with false when a simulation
+ * ends.
+ */
 let pulse = (_isRunning: boolean): void => {};
 
 export function setPulse(listener: typeof pulse): void {
@@ -41,30 +46,36 @@ export function setPulse(listener: typeof pulse): void {
 }
 
 /**
- * A discrete-event scheduler that runs all simulated processes on one thread. The clock jumps from one queued event to the next.
- * Microtasks and `nextTick` callbacks are drained after each event, so any running code belongs to the process of the latest event.
+ * A discrete-event scheduler that runs all simulated processes on one thread. The clock jumps from one queued event to
+ * the next. Microtasks and `nextTick` callbacks are drained after each event, so any running code belongs to the
+ * process of the latest event.
  */
 export class VirtualTime {
   nowNs: number;
   /**
-   * The wall clock at virtual time 0. It may be fractional, so that a boundary such as midnight can fall between a command and its
-   * reply.
+   * The wall clock at virtual time 0. It may be fractional, so that a boundary such as midnight can fall between a
+   * command and its reply.
    */
   epochMs = EPOCH_MS;
   /**
-   * How late timers fire. Real Node timers are up to 1 ms late, so a lock that renews exactly at its lease's end must be too late here
-   * as well.
+   * How late timers fire. Real Node timers are up to 1 ms late, so a lock that renews exactly at its lease's end must
+   * be too late here as well.
    */
   timerLateNs = 1e6;
   /** The process whose code runs now. */
   current: VirtualProcess;
-  /** Called synchronously whenever an event is scheduled, so that the listener can capture the scheduling code's stack. */
+  /**
+   * Called synchronously whenever an event is scheduled, so that the listener can capture the scheduling code's stack.
+   */
   onSchedule: (() => void) | undefined;
   /** Called when code sets a timer, with the delay and the API that was used, such as `setTimeout`. */
   onTimer: ((ms: number, starter: Callee) => void) | undefined;
   /** How many events have begun. */
   eventsRun = 0;
-  /** The `AsyncLocalStorage` instances that simulated code has used. They slow down all promises, so `run` disables them when it ends. */
+  /**
+   * The `AsyncLocalStorage` instances that simulated code has used. They slow down all promises, so `run` disables them
+   * when it ends.
+   */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
   /**
    * There are two heaps, because a small heap is fast. Nearly all events are due soon. Later events are mostly timers,
@@ -74,7 +85,10 @@ export class VirtualTime {
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
   private lastOrder = 0;
   private turns = { atNs: 0, count: 0 };
-  /** Simulated process ids have six digits, because some locks use the id as their token, and the checks ignore very short tokens. */
+  /**
+   * Simulated process ids have six digits, because some locks use the id as their token, and the checks ignore very
+   * short tokens.
+   */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
   /** Set while virtual time is frozen for real asynchronous work. Settles when events may resume. */
@@ -146,7 +160,9 @@ export class VirtualTime {
     this.failure ??= { error };
   }
 
-  /** Freezes virtual time until the returned function is called, so that real asynchronous work takes no virtual time. */
+  /**
+   * Freezes virtual time until the returned function is called, so that real asynchronous work takes no virtual time.
+   */
   standStill(): () => void {
     let goOn = () => {};
     const over = new Promise<void>((resolve) => {
@@ -157,8 +173,8 @@ export class VirtualTime {
   }
 
   /**
-   * Freezes virtual time until work on another thread is done. Each result is delivered as a separate event, in call order, for
-   * determinism.
+   * Freezes virtual time until work on another thread is done. Each result is delivered as a separate event, in call
+   * order, for determinism.
    */
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value> {
     const goOn = this.standStill();
@@ -167,8 +183,8 @@ export class VirtualTime {
   }
 
   /**
-   * Runs events until `isOver` returns true, or until no event is left. Before it concludes that none is left, it waits briefly in
-   * real time, because a library may still be compiling WebAssembly.
+   * Runs events until `isOver` returns true, or until no event is left. Before it concludes that none is left, it waits
+   * briefly in real time, because a library may still be compiling WebAssembly.
    * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
@@ -211,7 +227,8 @@ export class VirtualTime {
     return new Promise((resolve) => {
       // Resume from a real `setImmediate`, because the microtask queue cannot be drained from within a microtask.
       const goOnSoon = () => void realSetImmediate(goOn);
-      // Set if an error interrupted draining the microtasks. The remaining ones must run before the next event switches process.
+      // Set if an error interrupted draining the microtasks. The remaining ones must run before the next event switches
+      // process.
       let hasRest = false;
       const goOn = (): void => {
         while (!this.standstill) {
@@ -226,7 +243,8 @@ export class VirtualTime {
             hasRest = false;
           } catch (error) {
             hasRest = true;
-            // Rethrow, because only Node's uncaught exception handling can repair its tick queue after a `nextTick` callback throws.
+            // Rethrow, because only Node's uncaught exception handling can repair its tick queue after a `nextTick`
+            // callback throws.
             goOnSoon();
             throw error;
           }
@@ -272,11 +290,17 @@ export class VirtualTime {
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
 const realSetImmediate = setImmediate;
 const realSetTimeout = setTimeout;
-/** With no events left, the scheduler waits up to `MAX_WAITS` times `WAIT_MS` of real time for background work to schedule one. */
+/**
+ * With no events left, the scheduler waits up to `MAX_WAITS` times `WAIT_MS` of real time for background work to
+ * schedule one.
+ */
 const MAX_WAITS = 400;
 const WAIT_MS = 5;
 
-/** For tests: selects the fallback that runs each simulation event in a separate `setImmediate`, instead of using `_tickCallback`. */
+/**
+ * For tests: selects the fallback that runs each simulation event in a separate `setImmediate`, instead of using
+ * `_tickCallback`.
+ */
 export function useImmediates(wanted: boolean): void {
   drainQueues = wanted ? undefined : (process as { _tickCallback?: () => void })._tickCallback;
 }
@@ -301,16 +325,25 @@ export class VirtualProcess extends Opaque {
   immediates = 0;
   /** When one of the process's sockets last received data. */
   lastReceivedNs = 0;
-  /** The call sites of the pending long timers. Capturing a stack is slow, so only the first `originsToNote` timers are recorded. */
+  /**
+   * The call sites of the pending long timers. Capturing a stack is slow, so only the first `originsToNote` timers are
+   * recorded.
+   */
   readonly timerOrigins = new Set<Caller>();
   originsToNote = 0;
   /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */
   onCrash: (error: unknown) => void;
-  /** Called with a timer's delay when the process clears the timer before it fires, which suggests that it was a timeout. */
+  /**
+   * Called with a timer's delay when the process clears the timer before it fires, which suggests that it was a
+   * timeout.
+   */
   onTimeout: ((ms: number) => void) | undefined;
-  /** Called with a Redis client's name when it begins to pair replies with the wrong commands, and with false when that ends. */
+  /**
+   * Called with a Redis client's name when it begins to pair replies with the wrong commands, and with false when that
+   * ends.
+   */
   onConfusedClient: ((client: string | false) => void) | undefined;
   private readonly whenResumed: (() => void)[] = [];
   private offsetMs = 0;

@@ -14,8 +14,8 @@ const MAX_COMMANDS = 4;
 const MIN_REPEATS = 100;
 
 /**
- * Picks the most useful stack sample, preferring one with user code and then the deepest, and returns its frames without Holdfast's
- * and Node's.
+ * Picks the most useful stack sample, preferring one with user code and then the deepest, and returns its frames
+ * without Holdfast's and Node's.
  */
 export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {
   const shown = stacks.map((stack) => ({
@@ -67,8 +67,8 @@ export class EventCounter {
   /** The process that exceeded its event budget. It runs a little longer, so that its stacks can be sampled. */
   private caught: { process: VirtualProcess; stacks: string[]; eventsLeft: number } | undefined;
   /**
-   * Set while the run continues with faults healed, to see whether the busy loop stops. If `eventsLeft` runs out, the loop counts as
-   * endless.
+   * Set while the run continues with faults healed, to see whether the busy loop stops. If `eventsLeft` runs out, the
+   * loop counts as endless.
    */
   private healed: { eventsLeft: number; inThisSecond: number } | undefined;
 

@@ -42,8 +42,8 @@ const TICK_NS = 1_000;
 const MAX_AHEAD_NS = 1_000_000;
 
 /**
- * Makes each `hrtime` reading slightly later than the last. Code takes no virtual time, but programs use `hrtime` as a unique id, for
- * example in sorted sets.
+ * Makes each `hrtime` reading slightly later than the last. Code takes no virtual time, but programs use `hrtime` as a
+ * unique id, for example in sorted sets.
  */
 function tickHrtime(): void {
   const lastNs = new WeakMap<VirtualTime, number>();
@@ -76,7 +76,10 @@ function simulateIntl(): void {
 
 const ENTRIES = Symbol("performance entries");
 
-/** The current simulated process's performance marks and measures. Node's own list is shared by the thread, so it is kept empty. */
+/**
+ * The current simulated process's performance marks and measures. Node's own list is shared by the thread, so it is
+ * kept empty.
+ */
 const entries = () =>
   (currentProgram()?.globals ?? new Map()).getOrInsertComputed(ENTRIES, () => []) as PerformanceEntry[];
 
@@ -127,7 +130,10 @@ function simulateMarks(): void {
   });
 }
 
-/** Puts `Event.timeStamp` on virtual time. Events that Node creates internally are stamped when the property is first read. */
+/**
+ * Puts `Event.timeStamp` on virtual time. Events that Node creates internally are stamped when the property is first
+ * read.
+ */
 function simulateEventTimes(): void {
   const timesMs = new WeakMap<object, number>();
   const stamp = (event: object) => timesMs.getOrInsertComputed(event, () => performance.now());

@@ -1,5 +1,6 @@
 /**
- * The global symbols under which every copy of undici finds the connection pool that `fetch` uses. undici 8 uses the second symbol.
+ * The global symbols under which every copy of undici finds the connection pool that `fetch` uses. undici 8 uses the
+ * second symbol.
  */
 export const DISPATCHERS = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
 const [FIRST, SECOND] = DISPATCHERS as [symbol, symbol];
@@ -10,8 +11,8 @@ const thread = globalThis as Record<symbol, unknown>;
 let present: Globals | undefined;
 
 /**
- * Installs a simulated process's own `fetch` connection pool as undici's global dispatcher. A getter would not work, because
- * `setGlobalDispatcher` redefines the property.
+ * Installs a simulated process's own `fetch` connection pool as undici's global dispatcher. A getter would not work,
+ * because `setGlobalDispatcher` redefines the property.
  */
 export function useDispatchers(globals: Globals): void {
   if (globals === present) return;

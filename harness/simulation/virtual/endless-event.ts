@@ -9,10 +9,14 @@ import { STACK_SAMPLES, showStack, violateBusyLoop } from "./busy-loop.ts";
 import { trueExit } from "./process-globals.ts";
 import type { VirtualStage } from "./stage.ts";
 
-// Detects an event that never ends, such as a synchronous loop or an endless promise chain. Counting steps within events is slow, and
-// only exiting the process stops such a loop. So this is used only to rerun a schedule that has already stalled.
+// Detects an event that never ends, such as a synchronous loop or an endless promise chain. Counting steps within
+// events is slow, and only exiting the process stops such a loop. So this is used only to rerun a schedule that has
+// already stalled.
 
-/** An event counts as endless after this many steps, plus `FACTOR` times the steps of the fault-free run's longest event. */
+/**
+ * An event counts as endless after this many steps, plus `FACTOR` times the steps of the fault-free run's longest
+ * event.
+ */
 const MIN_STEPS = 1_000_000;
 const FACTOR = 10;
 /** The base CPU time limit for an event. It catches synchronous loops, which may take no countable steps. */
@@ -20,7 +24,10 @@ const MIN_CPU_MS = 5_000;
 const POLL_INTERVAL_MS = 200;
 const POLL_SYMBOL = "holdfast.look";
 
-/** The cost of one event. A step is a promise, a `nextTick` or a clock read. Printing and sending a packet also read the clock. */
+/**
+ * The cost of one event. A step is a promise, a `nextTick` or a clock read. Printing and sending a packet also read the
+ * clock.
+ */
 export interface EventSize {
   steps: number;
   cpuMs: number;
@@ -71,8 +78,8 @@ export function prepareEventWatchdog(): Promise<unknown> {
 }
 
 /**
- * Measures each event of a run. If an event never ends, it writes the run's result to the `EXIT_REPORT_FD` file descriptor and exits the
- * process.
+ * Measures each event of a run. If an event never ends, it writes the run's result to the `EXIT_REPORT_FD` file
+ * descriptor and exits the process.
  */
 export class EventWatchdog {
   readonly longest: EventSize = { steps: 0, cpuMs: 0 };
@@ -114,8 +121,8 @@ export class EventWatchdog {
     if (steps <= most.steps) return;
     const { timeline } = this.stage.scene;
     if (timeline) timeline.isClosed = true;
-    // After sampling stacks, advance the clock by 1 ms per step for 1,000 s. A loop that merely polls the clock then ends, as it would
-    // in real time.
+    // After sampling stacks, advance the clock by 1 ms per step for 1,000 s. A loop that merely polls the clock then
+    // ends, as it would in real time.
     if (steps <= most.steps + STACK_SAMPLES) event.stacks.push(captureDeepStack());
     else if (steps <= most.steps + MIN_STEPS) this.nowNs += 1e6;
     else

@@ -9,8 +9,9 @@ import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 import { Overlay, TRUE_CWD } from "./overlay.ts";
 
-// The simulated file system: each schedule reads from the real disk, and writes to memory. Only the synchronous functions of `node:fs`
-// are replaced, because its asynchronous functions and streams are redirected to them (see `escapes.ts`).
+// The simulated file system: each schedule reads from the real disk, and writes to memory. Only the synchronous
+// functions of `node:fs` are replaced, because its asynchronous functions and streams are redirected to them (see
+// `escapes.ts`).
 
 const words = (text: string): ReadonlySet<string> => new Set(text.split(" "));
 const READS = words("access exists lstat stat readFile readdir opendir readlink realpath read readv fstat");
@@ -44,8 +45,8 @@ export function resetFiles(): void {
 }
 
 /**
- * Refuses to import a file that the schedule has modified. Modules are compiled once from the real disk, so the change would be
- * ignored.
+ * Refuses to import a file that the schedule has modified. Modules are compiled once from the real disk, so the change
+ * would be ignored.
  */
 export function refuseChangedModule(file: string): void {
   if (space.changed.has(file))
@@ -60,8 +61,8 @@ const isSimulated = (): boolean => !usesRealFileSystem() && !confinement.isHarne
 const READ_BY_NODE = /\(node:fs:.*\n +at .*node:internal\/modules\//;
 
 /**
- * Whether Node's own loader is opening a module, as for a shared package's lazy import. It needs a real file descriptor: its original
- * `readFileSync` calls the patched `openSync`, but then reads natively.
+ * Whether Node's own loader is opening a module, as for a shared package's lazy import. It needs a real file
+ * descriptor: its original `readFileSync` calls the patched `openSync`, but then reads natively.
  */
 const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.test(captureDeepStack());
 
@@ -132,7 +133,10 @@ function refuseOtherWriters(): void {
     refuse(loadBuiltinQuietly("sqlite"), `sqlite.${name}`, ([path]) => path !== ":memory:");
 }
 
-/** Converts a `node:fs` path argument to an absolute path. Returns undefined for other values, which the called function validates. */
+/**
+ * Converts a `node:fs` path argument to an absolute path. Returns undefined for other values, which the called function
+ * validates.
+ */
 function toAbsolute(path: unknown): string | undefined {
   if (path instanceof URL) return fileURLToPath(path);
   return path && (typeof path === "string" || path instanceof Uint8Array)
@@ -178,8 +182,8 @@ export const isAboutRealDescriptor = (name: string, args: unknown[]): boolean =>
   (toDescriptor(name, args) ?? MIN_MEMORY_DESCRIPTOR) < MIN_MEMORY_DESCRIPTOR;
 
 /**
- * Executes a `node:fs` call against the in-memory overlay. Call it within `withRealFileSystem`. It uses `real` only for reads, and
- * only as its final step.
+ * Executes a `node:fs` call against the in-memory overlay. Call it within `withRealFileSystem`. It uses `real` only for
+ * reads, and only as its final step.
  */
 export function callInOverlay(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
   const [first, second] = args;
@@ -192,7 +196,8 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
       return name === "write" ? real(...args) : onOutput(name, descriptor, second);
     return name === "close" ? real(...args) : refuseCall(`fs.${name} on the descriptor ${descriptor}`, ADVICE);
   }
-  // Reads can use the real disk until something is written. `open` always uses the overlay, so that its descriptor sees later writes.
+  // Reads can use the real disk until something is written. `open` always uses the overlay, so that its descriptor sees
+  // later writes.
   if (reads && name !== "open" && !space.overlay) return real(...args);
   space.overlay ??= new Overlay();
   const { overlay, changed } = space;
@@ -212,7 +217,8 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
   if (secondPath !== undefined) overlay.copy(target, depth);
   if (!reads) changed.add(target);
 
-  // Work around memfs, which follows a symlink that is removed or renamed, and lets a rename overwrite a non-empty directory.
+  // Work around memfs, which follows a symlink that is removed or renamed, and lets a rename overwrite a non-empty
+  // directory.
   const isLink = overlay.stat(located)?.isSymbolicLink();
   if (name === "rm" && isLink) return inMemory("unlink", [first]);
   if (name === "rename" && (isLink || overlay.stat(target)?.isDirectory()))
@@ -220,7 +226,10 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
   return inMemory(name, name === "open" ? [first, second ?? "r", args[2]] : args);
 }
 
-/** Handles a `node:fs` call on stdout or stderr. Writes go to the patched `fs.writeSync`, which records them as the process's output. */
+/**
+ * Handles a `node:fs` call on stdout or stderr. Writes go to the patched `fs.writeSync`, which records them as the
+ * process's output.
+ */
 function onOutput(name: string, descriptor: number, data: unknown): unknown {
   if (name === "open") return descriptor;
   if (name === "writev") return fs.writeSync(descriptor, Buffer.concat(data as Buffer[]));

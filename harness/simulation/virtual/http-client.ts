@@ -6,8 +6,8 @@ import { replace } from "../node/escapes.ts";
 import { DISPATCHERS } from "./dispatchers.ts";
 import { currentProgram } from "./process-globals.ts";
 
-// Simulated programs use Node's own `fetch` and `node:http`, on simulated sockets. Node has one connection pool per thread, so this
-// file gives each simulated process its own.
+// Simulated programs use Node's own `fetch` and `node:http`, on simulated sockets. Node has one connection pool per
+// thread, so this file gives each simulated process its own.
 
 /** `fetch` times out if the server sends nothing for this long. */
 const FETCH_TIMEOUT_MS = 300_000;
@@ -42,7 +42,8 @@ function asHttp(socket: Socket): Socket {
 function simulateAgents(): void {
   for (const { Agent } of [http, https])
     replace(Agent.prototype, "createConnection", (_, real) => asHttp(real() as Socket));
-  // Give each process its own global agent. Patch `_http_agent` rather than `http`, whose `globalAgent` only forwards to it.
+  // Give each process its own global agent. Patch `_http_agent` rather than `http`, whose `globalAgent` only forwards
+  // to it.
   for (const module of [process.getBuiltinModule("_http_agent") as typeof http, https]) {
     const ofThread = module.globalAgent;
     const { options } = ofThread as unknown as { options: http.AgentOptions };
@@ -95,8 +96,8 @@ function connect({ protocol, hostname, port }: Origin, done: (error: Error | nul
 }
 
 /**
- * A faster `socket.destroy`. undici closes connections with an informational error, and presetting `stack` avoids formatting a trace
- * for each.
+ * A faster `socket.destroy`. undici closes connections with an informational error, and presetting `stack` avoids
+ * formatting a trace for each.
  */
 function destroyCheaply(this: Socket, error?: NodeJS.ErrnoException): Socket {
   if (error?.code === "UND_ERR_INFO") error.stack = `${error.name}: ${error.message}`;

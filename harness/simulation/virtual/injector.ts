@@ -7,7 +7,10 @@ import { topologyOf } from "../servers/world.ts";
 import { VirtualProcess } from "../time/virtual-time.ts";
 import type { VirtualStage } from "./stage.ts";
 
-/** Puts the fault proxy between the processes and their servers, so that `sim.inject` has every fault of the fault language. */
+/**
+ * Puts the fault proxy between the processes and their servers, so that `sim.inject` has every fault of the fault
+ * language.
+ */
 export async function addInjector(stage: VirtualStage): Promise<void> {
   const { time, network, servers, scene } = stage;
   const proxy = new SimulatedProxy(new VirtualProcess("proxy", time), scene.seed);

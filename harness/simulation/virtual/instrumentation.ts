@@ -1,5 +1,5 @@
-// Isolates the hooks that monitoring libraries install on Node's built-in objects. All simulated processes share those objects, but
-// one process's hook must not affect another process or the next schedule.
+// Isolates the hooks that monitoring libraries install on Node's built-in objects. All simulated processes share those
+// objects, but one process's hook must not affect another process or the next schedule.
 import { type Channel, type ChannelListener, channel } from "node:diagnostics_channel";
 import { currentProgram } from "./process-globals.ts";
 
@@ -8,7 +8,8 @@ let unwrap: (() => void) | undefined;
 
 /** Isolates diagnostics channels, so that a subscriber receives only what its own simulated process publishes. */
 export function separateChannels(): void {
-  // Node switches a channel's prototype on its first subscription. Subscribe to a dummy channel to get that prototype for patching.
+  // Node switches a channel's prototype on its first subscription. Subscribe to a dummy channel to get that prototype
+  // for patching.
   const sample = channel("holdfast:sample");
   sample.subscribe(() => {});
   const prototype: Channel = Object.getPrototypeOf(sample);
@@ -27,8 +28,8 @@ export function separateChannels(): void {
 }
 
 /**
- * Removes the previous schedule's diagnostics subscribers, and undoes its patches to `console`, `Function.prototype.toString`,
- * `Request` and `Response`.
+ * Removes the previous schedule's diagnostics subscribers, and undoes its patches to `console`,
+ * `Function.prototype.toString`, `Request` and `Response`.
  */
 export function resetInstrumentation(): void {
   for (const { to, own } of subscriptions) to.unsubscribe(own);

@@ -8,12 +8,15 @@ import { simulateHttpClients } from "./http-client.ts";
 import { simulateHttpServers } from "./http-server.ts";
 import { separateChannels } from "./instrumentation.ts";
 
-/** Patches the extra Node APIs, such as HTTP and TLS, that whole programs need in virtual time, and lock libraries do not. */
+/**
+ * Patches the extra Node APIs, such as HTTP and TLS, that whole programs need in virtual time, and lock libraries do
+ * not.
+ */
 export function simulateNodeApis(): void {
   withoutEncryption();
   closeProgramEscapes();
-  // Disable finalizers, which would run at a nondeterministic time in an arbitrary simulated process. The language never guarantees
-  // that they run.
+  // Disable finalizers, which would run at a nondeterministic time in an arbitrary simulated process. The language
+  // never guarantees that they run.
   FinalizationRegistry.prototype.register = () => {};
   simulateHttpServers();
   simulateHttpClients();

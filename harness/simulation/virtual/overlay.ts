@@ -33,7 +33,10 @@ const canCopy = (stats: fs.Stats): boolean =>
 
 /** A copy-on-write, in-memory layer over the real file system. Use it within `withRealFileSystem`. */
 export class Overlay {
-  /** The in-memory file system. The memfs package is loaded lazily at this point, because most simulations write no files. */
+  /**
+   * The in-memory file system. The memfs package is loaded lazily at this point, because most simulations write no
+   * files.
+   */
   readonly memory = makeMemory();
   /** The paths that were copied into memory. They hide the real files, even after the copy is deleted. */
   private readonly copied = new Set<string>();

@@ -17,10 +17,16 @@ const LISTENING = "on once off addListener prependListener prependOnceListener r
   " ",
 );
 
-/** The original `process.reallyExit`, which exits the real process. The patched one ends only the current simulated program. */
+/**
+ * The original `process.reallyExit`, which exits the real process. The patched one ends only the current simulated
+ * program.
+ */
 export const trueExit = (process as unknown as { reallyExit(code: number): never }).reallyExit.bind(process);
 
-/** The `process` events that Node emits for the real process. They do not belong to whichever simulated program ran last. */
+/**
+ * The `process` events that Node emits for the real process. They do not belong to whichever simulated program ran
+ * last.
+ */
 const EMITTED_BY_NODE =
   /^(uncaughtException(Monitor)?|unhandledRejection|rejectionHandled|multipleResolves|(before)?exit|(internal)?message|disconnect|(new|remove)Listener)$/i;
 
@@ -93,12 +99,15 @@ export function separateProcesses(): void {
     print(program, text);
     return Buffer.byteLength(text as string);
   });
-  // TypeORM's decorators register entities in this global, which would otherwise accumulate across processes and schedules.
+  // TypeORM's decorators register entities in this global, which would otherwise accumulate across processes and
+  // schedules.
   separateGlobal("typeormMetadataArgsStorage");
-  // Each process needs its own copy of these globals: Sentry stores its client in one, and OpenTelemetry accepts only one provider.
+  // Each process needs its own copy of these globals: Sentry stores its client in one, and OpenTelemetry accepts only
+  // one provider.
   separateGlobal("__SENTRY__");
   separateGlobal(Symbol.for("opentelemetry.js.api.1"));
-  // Suppress Node's warnings. Each is emitted once per thread, so the first schedule's output would differ from the rest.
+  // Suppress Node's warnings. Each is emitted once per thread, so the first schedule's output would differ from the
+  // rest.
   process.removeAllListeners("warning");
   syncBuiltinESMExports();
 }

@@ -14,8 +14,8 @@ const IDLE_NS = 1.5e6;
 const UNSETTLED_AWAIT = 13;
 
 /**
- * A simulated Node process that runs a user's program. It holds the per-process state that `process-globals.ts` exposes through
- * `process` and `globalThis`.
+ * A simulated Node process that runs a user's program. It holds the per-process state that `process-globals.ts` exposes
+ * through `process` and `globalThis`.
  */
 export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
@@ -27,8 +27,8 @@ export class Program extends VirtualProcess implements StagedProcess {
   /** The properties that the program has added to `globalThis`. */
   readonly globals = new Map<PropertyKey, unknown>();
   /**
-   * Separate generators for `Math.random` and crypto bytes, so that a package that occasionally refills a byte pool does not shift the
-   * `Math.random` sequence.
+   * Separate generators for `Math.random` and crypto bytes, so that a package that occasionally refills a byte pool
+   * does not shift the `Math.random` sequence.
    */
   readonly numbers: Random;
   readonly bytes: Random;
@@ -133,7 +133,8 @@ export class Program extends VirtualProcess implements StagedProcess {
     const poll = () => {
       this.isWatched = false;
       if (this.turns !== turn || !this.isIdle) return;
-      // As in Node, `beforeExit` listeners may add work, and are called again only if they scheduled more than microtasks.
+      // As in Node, `beforeExit` listeners may add work, and are called again only if they scheduled more than
+      // microtasks.
       if (this.hasWarnedOfExit || this.listeners.listenerCount("beforeExit") === 0)
         return this.exit(this.exitCode ?? (this.isInMain ? UNSETTLED_AWAIT : 0));
       this.hasWarnedOfExit = true;

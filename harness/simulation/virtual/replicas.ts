@@ -1,7 +1,10 @@
 import { ReplicatingNode } from "../servers/replication.ts";
 import type { VirtualStage } from "./stage.ts";
 
-/** Makes the declared replicas follow their primaries. With `sim.inject`, their links pass the fault proxy, as on real servers. */
+/**
+ * Makes the declared replicas follow their primaries. With `sim.inject`, their links pass the fault proxy, as on real
+ * servers.
+ */
 export function addReplicas({ layout, servers, replicating, injector }: VirtualStage): void {
   const ports = injector?.ports ?? servers.map(({ port }) => port);
   const join = (index: number, primary?: ReplicatingNode) =>

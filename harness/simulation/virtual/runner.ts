@@ -48,8 +48,8 @@ export const virtualRunner = {
     withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
   /**
-   * Like `run`, but counts steps to detect an event that never ends. In that case the process writes the result to `EXIT_REPORT_FD` and
-   * exits.
+   * Like `run`, but counts steps to detect an event that never ends. In that case the process writes the result to
+   * `EXIT_REPORT_FD` and exits.
    */
   async examine(simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> {
     const { EventWatchdog, prepareEventWatchdog } = await import("./endless-event.ts");
@@ -68,8 +68,8 @@ export const virtualRunner = {
   },
 
   /**
-   * Reads the simulation's `postgres` setup option. A function runs here, without faults, against the new server. Any other setup is
-   * returned for the parent to run.
+   * Reads the simulation's `postgres` setup option. A function runs here, without faults, against the new server. Any
+   * other setup is returned for the parent to run.
    */
   async setUpPostgres(simulation: SimulationRef, folder: string): Promise<{ setup: PostgresSetup; startMs: number }> {
     const fresh = await Cluster.open(folder);
@@ -97,7 +97,10 @@ function addServerCpu(run: VirtualRun): VirtualRun {
   return Object.assign(run, { serverCpuMs, cpuMs: run.cpuMs + serverCpuMs });
 }
 
-/** The seed of the database setup. Users are unlikely to choose it, so schedules do not regenerate the random ids of the setup's rows. */
+/**
+ * The seed of the database setup. Users are unlikely to choose it, so schedules do not regenerate the random ids of the
+ * setup's rows.
+ */
 const SETUP_SEED = 0x7f3d_19a5;
 const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { code: NEEDS_POSTGRES });
 
@@ -140,8 +143,8 @@ async function attempt(
     const given = optionsOf(definition, simulation);
     if (given.postgres && !setup.cluster) return scene.fail(needsPostgres());
     const { redis, start } = given;
-    // Restart the run with the declared Redis layout and start time, because the file may already have connected or read the clock
-    // while loading.
+    // Restart the run with the declared Redis layout and start time, because the file may already have connected or
+    // read the clock while loading.
     if ((redis && !setup.redis) || (start && !setup.start)) return scene.fail(new SetupNeeded({ redis, start }));
     if (order.keeps) options = { ...given, start: setup.start };
     const { postgres } = definition;
@@ -171,7 +174,8 @@ async function attempt(
     await stage.lockstep?.end();
     if (!setup.isSetup) await setup.cluster?.reset();
   }
-  // If a file with a `postgres` option failed to load, retry with a server. Its top-level code may need DATABASE_URL or a connection.
+  // If a file with a `postgres` option failed to load, retry with a server. Its top-level code may need DATABASE_URL or
+  // a connection.
   if (!isLoaded && !setup.cluster && /\bpostgres\s*[:,}]/.test(readModuleSource(simulation.file)))
     throw needsPostgres();
   if (!scene.isOver)

@@ -46,7 +46,9 @@ const { cache } = createRequire(import.meta.url);
 const REAL_LATENCY_FACTOR = 20;
 const EVENTS_PER_POLL = 1_000;
 
-/** A virtual network that routes the programs' connections through the run's `Switchboard`, rather than by port alone. */
+/**
+ * A virtual network that routes the programs' connections through the run's `Switchboard`, rather than by port alone.
+ */
 class StageNetwork extends VirtualNetwork {
   stage: VirtualStage | undefined;
 
@@ -67,8 +69,8 @@ export interface Injector {
   /** For each server, its port at the fault proxy. */
   ports: readonly number[];
   /**
-   * Connects a process to a server through the fault proxy, or returns undefined if the proxy refuses. PostgreSQL has the last
-   * `server` index.
+   * Connects a process to a server through the fault proxy, or returns undefined if the proxy refuses. PostgreSQL has
+   * the last `server` index.
    */
   accept(client: VirtualEndpoint, from: number, server: number): VirtualEndpoint | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
@@ -76,14 +78,20 @@ export interface Injector {
 
 /** The settings of a virtual run that must be fixed before the simulation's file is loaded. */
 export interface Setup extends Pick<CheckedOptions, "redis" | "start"> {
-  /** Whether to add the fault proxy for `sim.inject`. It is off by default, because it slows runs down and few simulations need it. */
+  /**
+   * Whether to add the fault proxy for `sim.inject`. It is off by default, because it slows runs down and few
+   * simulations need it.
+   */
   injects?: boolean;
   cluster?: Cluster | undefined;
   /** Whether to run the `postgres` setup function instead of the simulation. */
   isSetup?: boolean;
 }
 
-/** Signals that a run must restart with additional settings, which were discovered only after the simulation's file was loaded. */
+/**
+ * Signals that a run must restart with additional settings, which were discovered only after the simulation's file was
+ * loaded.
+ */
 export class SetupNeeded extends Error {
   readonly setup: Setup;
 
@@ -94,8 +102,9 @@ export class SetupNeeded extends Error {
 }
 
 /**
- * The environment of one run in virtual time. It owns the clock, the network, the simulated Redis servers and the optional PostgreSQL
- * driver, and starts each program as a simulated process. `run` executes events and checks the properties until the scene is over.
+ * The environment of one run in virtual time. It owns the clock, the network, the simulated Redis servers and the
+ * optional PostgreSQL driver, and starts each program as a simulated process. `run` executes events and checks the
+ * properties until the scene is over.
  */
 export class VirtualStage implements SimulationStage {
   readonly time = new VirtualTime();
@@ -141,7 +150,8 @@ export class VirtualStage implements SimulationStage {
     const scene = new Scene(this, order);
     this.scene = scene;
     this.counter = new EventCounter(scene, time);
-    // Let `dns.lookup` resolve the Redis hosts, because node-redis looks up its server's host name during its handshake.
+    // Let `dns.lookup` resolve the Redis hosts, because node-redis looks up its server's host name during its
+    // handshake.
     simulation.localNames = scene.switchboard.redisHosts;
     simulation.stubHosts = scene.switchboard.stubHosts;
     this.servers = redis.servers.map((_, index) => {
@@ -184,8 +194,8 @@ export class VirtualStage implements SimulationStage {
       ended: ({ code }, error) =>
         scene.threw(error ?? new Error(`The simulation itself called process.exit(${code}).`)),
     });
-    // Load shared packages in a dummy process. They load only once per thread, so they must not use a program's timers or random
-    // numbers.
+    // Load shared packages in a dummy process. They load only once per thread, so they must not use a program's timers
+    // or random numbers.
     const loading = new VirtualProcess("loader", time);
     this.host = withTransports({
       isShared: (path) => !order.isFresh && (path in cache || SLOW_TO_LOAD.test(path)),
@@ -224,7 +234,10 @@ export class VirtualStage implements SimulationStage {
     }
   }
 
-  /** Checks whether the program failed because a native addon was blocked from loading. If so, restarts the run with that addon. */
+  /**
+   * Checks whether the program failed because a native addon was blocked from loading. If so, restarts the run with
+   * that addon.
+   */
   private lacksAddon(): boolean {
     const { time, scene } = this;
     const justLeftOut = takeBlockedAddon();
@@ -242,8 +255,8 @@ export class VirtualStage implements SimulationStage {
   }
 
   /**
-   * Returns a check that ends the run once it exceeds its CPU time limit. Timing starts at the first check, to exclude package
-   * loading.
+   * Returns a check that ends the run once it exceeds its CPU time limit. Timing starts at the first check, to exclude
+   * package loading.
    */
   private watchProcessorTime(): () => void {
     const { scene } = this;
@@ -411,8 +424,8 @@ export class VirtualStage implements SimulationStage {
 const ignore = () => {};
 
 /**
- * Reports SENTINEL as not simulated. With a normal error reply, a client would retry its sentinels forever, and the run would test
- * nothing.
+ * Reports SENTINEL as not simulated. With a normal error reply, a client would retry its sentinels forever, and the run
+ * would test nothing.
  */
 const WITHOUT_SENTINEL: CommandTable = {
   sentinel: {

@@ -10,8 +10,8 @@ export function useTimeZone(zone = "UTC"): void {
 }
 
 /**
- * Wraps a simulated environment to behave like `process.env`: assigned values become strings, and a change of `TZ` applies
- * immediately.
+ * Wraps a simulated environment to behave like `process.env`: assigned values become strings, and a change of `TZ`
+ * applies immediately.
  */
 export function watchTimeZone(
   own: NodeJS.ProcessEnv,

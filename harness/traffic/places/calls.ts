@@ -18,11 +18,13 @@ export interface SocketWatcher {
   receiving(socket: object, packet?: Buffer): void;
 }
 
-// Finds the source line behind each request, for any client library. A write's stack trace rarely contains it, because clients
-// queue, batch and resend. But clients create a promise per call, and settle it when the reply arrives. This file records promises
-// and writes, and `match-requests.ts` pairs them. It creates no promises or events itself.
+// Finds the source line behind each request, for any client library. A write's stack trace rarely contains it, because
+// clients queue, batch and resend. But clients create a promise per call, and settle it when the reply arrives. This
+// file records promises and writes, and `match-requests.ts` pairs them. It creates no promises or events itself.
 
-/** Limits on captured stack traces, because a busy loop creates millions of promises. Later requests get no source line. */
+/**
+ * Limits on captured stack traces, because a busy loop creates millions of promises. Later requests get no source line.
+ */
 const MAX_IN_AN_EVENT = 20_000;
 const MAX_IN_A_RUN = 500_000;
 
@@ -159,7 +161,10 @@ export class CallSiteTracker implements SocketWatcher {
     }) as () => unknown;
   }
 
-  /** Propagates call sites across `process.nextTick`, where Prisma and DataLoader start queries outside any promise chain. */
+  /**
+   * Propagates call sites across `process.nextTick`, where Prisma and DataLoader start queries outside any promise
+   * chain.
+   */
   private watchTicks(): () => unknown {
     const { nextTick } = process;
     process.nextTick = (callback, ...args) => {
@@ -195,7 +200,10 @@ export class CallSiteTracker implements SocketWatcher {
     };
   }
 
-  /** Tracks the call sites of `node:http` requests through `Agent.addRequest`, which runs while the request is constructed. */
+  /**
+   * Tracks the call sites of `node:http` requests through `Agent.addRequest`, which runs while the request is
+   * constructed.
+   */
   private watchHttp(): () => unknown {
     const agent = http.Agent.prototype as unknown as { addRequest(request: object, ...rest: unknown[]): void };
     const { addRequest } = agent;

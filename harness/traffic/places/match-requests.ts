@@ -80,7 +80,10 @@ export function matchRequestsToCallSites(requests: readonly SentRequest[], waite
 
 type Matched = Map<SentRequest, TrackedPromise>;
 
-/** Matches requests to promises by order: on one connection, replies settle promises in the order in which the requests were sent. */
+/**
+ * Matches requests to promises by order: on one connection, replies settle promises in the order in which the requests
+ * were sent.
+ */
 function matchAnswered(requests: readonly SentRequest[], waiters: readonly TrackedPromise[]): Matched {
   const matched: Matched = new Map();
   const answered = waiters.filter(({ settledBy }) => settledBy).sort((a, b) => a.settledTick - b.settledTick);
@@ -89,7 +92,8 @@ function matchAnswered(requests: readonly SentRequest[], waiters: readonly Track
     const settled = bySocket.get(socket) ?? [];
     let next = 0;
     for (const [index, request] of own.entries()) {
-      // Skip a request whose reply settled no promise: it is a handshake or a callback-style call, and has no promise to match.
+      // Skip a request whose reply settled no promise: it is a handshake or a callback-style call, and has no promise
+      // to match.
       const reply = own[index + 1]?.write.after;
       if (reply && reply.tick > request.write.tick && !reply.hasSettled) continue;
       while (next < settled.length && settled[next]!.settledBy!.tick < request.write.tick) next += 1;
@@ -99,7 +103,10 @@ function matchAnswered(requests: readonly SentRequest[], waiters: readonly Track
   return matched;
 }
 
-/** Matches resent requests: identical bytes on another connection, while the same promise is pending, belong to the same call. */
+/**
+ * Matches resent requests: identical bytes on another connection, while the same promise is pending, belong to the same
+ * call.
+ */
 function matchResent(requests: readonly SentRequest[], matched: Matched): void {
   for (const same of groupBy(requests, ({ text }) => text).values()) {
     for (const [index, request] of same.entries()) {
@@ -122,8 +129,8 @@ interface Unmatched {
 }
 
 /**
- * Fallback for unanswered or batched requests: picks the pending promise whose source line shares the most words with the request.
- * The oldest wins a tie.
+ * Fallback for unanswered or batched requests: picks the pending promise whose source line shares the most words with
+ * the request. The oldest wins a tie.
  */
 function matchByWords(requests: readonly SentRequest[], matched: Matched, { free, makers }: Unmatched): void {
   let waiting: TrackedPromise[] = [];
@@ -142,7 +149,8 @@ function matchByWords(requests: readonly SentRequest[], matched: Matched, { free
       const isOfClient = !known && makers.has(maker);
       if (!isNamed && !isOfClient) continue;
       const shared = [...written].filter((word) => words.has(word)).length;
-      // Shared words count only if the source line contains the command's name, because a matching key alone is weak evidence.
+      // Shared words count only if the source line contains the command's name, because a matching key alone is weak
+      // evidence.
       const score = 100 * Number(isOfClient) + (isNamed ? 10 + shared : 0);
       if (score > most) [best, most] = [waiter, score];
     }

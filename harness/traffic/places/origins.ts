@@ -5,8 +5,8 @@ import { findPackageOfFile, isHoldfastFile, mapToOriginalSourceLocation, toFileP
 const MAX_FRAMES = 40;
 
 /**
- * A debugger breakpoint: a position in the executed code, and the event in which it is reached. Both are deterministic for a
- * schedule.
+ * A debugger breakpoint: a position in the executed code, and the event in which it is reached. Both are deterministic
+ * for a schedule.
  */
 export interface Breakpoint {
   file: string;
@@ -63,7 +63,9 @@ export class CallOriginReader {
     this.locate = locate;
   }
 
-  /** Finds the call site of the running code. @param before the call site of the promise whose continuation is running */
+  /**
+   * Finds the call site of the running code. @param before the call site of the promise whose continuation is running
+   */
   read(event: number, before: CallOrigin | undefined): CallOrigin {
     const origin: CallOrigin = {
       call: undefined,

@@ -6,14 +6,14 @@ import { getOrCompute } from "../../core/remembered.ts";
 import { readModuleSource } from "../../core/text-file.ts";
 import type { StackFrame } from "../../results/common-schema.ts";
 
-// Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line numbers, so only
-// files that the user compiled need source maps.
+// Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line
+// numbers, so only files that the user compiled need source maps.
 
 const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
 const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
 /**
- * Matches Prisma's runtime files, so that they count as library code. Prisma copies them beside its generated client, which may be
- * in any project folder.
+ * Matches Prisma's runtime files, so that they count as library code. Prisma copies them beside its generated client,
+ * which may be in any project folder.
  */
 const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
 const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
@@ -58,7 +58,8 @@ const readSource = (file: string): SourceFile =>
 export function mapToOriginalSourceLocation(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
-  // Skip the source map of a minified ES module: Holdfast's compilation shifts its columns, so the map would give the wrong line.
+  // Skip the source map of a minified ES module: Holdfast's compilation shifts its columns, so the map would give the
+  // wrong line.
   if (!map || text === undefined || (text.length > MAX_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
   for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
     const entry = map.entries.findEntry(line - 1, at);

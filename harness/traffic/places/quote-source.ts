@@ -48,13 +48,17 @@ export function quoteSource(mentions: readonly SourceAnnotation[], cwd: string):
       pathInRepository: findPathInRepository(file, cwd),
       notes: [...new Set(own.flatMap(({ note }) => note ?? []))],
       firstLine,
-      // Quote no lines if the source file is missing or too short, which happens when a source map names a file that is not there.
+      // Quote no lines if the source file is missing or too short, which happens when a source map names a file that is
+      // not there.
       lines: line > all.length ? [] : all.slice(firstLine - 1, line + LINES_AROUND).map(showLine),
     };
   });
 }
 
-/** A file's path relative to the Git root, or else to the working directory. Undefined for outside files and dependencies. */
+/**
+ * A file's path relative to the Git root, or else to the working directory. Undefined for outside files and
+ * dependencies.
+ */
 function findPathInRepository(file: string, cwd: string): string | undefined {
   let root = cwd;
   while (!existsSync(join(root, ".git")) && dirname(root) !== root) root = dirname(root);

@@ -164,7 +164,10 @@ interface FaultStyle {
   pattern: string;
 }
 
-/** The CSS class and SVG fill that shade a fault's time span in a chart. An unknown style is drawn as a hatched network fault. */
+/**
+ * The CSS class and SVG fill that shade a fault's time span in a chart. An unknown style is drawn as a hatched network
+ * fault.
+ */
 export function faultFillStyle(style: FaultStyle): { className: string; fill: string } {
   const colour = colours.find((known) => known === style.colour) ?? "network";
   const shape = shapes.find((known) => known === style.pattern) ?? "hatch";

@@ -36,9 +36,9 @@ const bandHeight = 7;
 const maxKinds = 8;
 
 /**
- * A whole run on one time axis. Every acquire is a dot. A red mark shows where a second run of a job began. Below are the jobs done
- * in each second, and each kind of fault has its own row below its lock or baseline, so that faults never cover each other. It zooms
- * like the timeline of a finding.
+ * A whole run on one time axis. Every acquire is a dot. A red mark shows where a second run of a job began. Below are
+ * the jobs done in each second, and each kind of fault has its own row below its lock or baseline, so that faults never
+ * cover each other. It zooms like the timeline of a finding.
  */
 export function drawRunTimeChart(
   arms: readonly LockChartSeries[],
@@ -121,7 +121,9 @@ interface Panel {
   bottom: number;
 }
 
-/** A chart panel's SVG layers: `moving` is transformed by zooming, while `fixed` holds the labels and the value axis. */
+/**
+ * A chart panel's SVG layers: `moving` is transformed by zooming, while `fixed` holds the labels and the value axis.
+ */
 interface Drawn {
   moving: Markup;
   fixed: Markup;

@@ -27,7 +27,10 @@ interface SpectrumSeries {
 const shares = [0, 0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999, 0.999999];
 const shareNames = ["0", "50%", "90%", "99%", "99.9%", "99.99%", "99.999%", "99.9999%"];
 
-/** Plots latency by percentile, with one line per series. As in HdrHistogram plots, each step to the right is ten times rarer. */
+/**
+ * Plots latency by percentile, with one line per series. As in HdrHistogram plots, each step to the right is ten times
+ * rarer.
+ */
 export function percentileSpectrum(
   { id, title, width = 1040 }: Pick<ChartFigure, "id" | "title" | "width">,
   all: readonly SpectrumSeries[],

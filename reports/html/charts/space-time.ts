@@ -136,8 +136,8 @@ const faultMark = (x: number, y: number, isCorrect = false): Markup =>
     : html`<circle class="faulty-ring" cx="${x}" cy="${y}" r="10"/><path class="faulty-cross" d="M${x - 4} ${y - 4}l8 8M${x + 4} ${y - 4}l-8 8"/>`;
 
 /**
- * Draws a step's marker in the diagram: a dot for an operation, a ring for a message, and a square for anything else, such as a
- * crash.
+ * Draws a step's marker in the diagram: a dot for an operation, a ring for a message, and a square for anything else,
+ * such as a crash.
  */
 function shapeOf(kind: string, x: number, y: number): Markup {
   if (kind === "lose") return html``;

@@ -20,8 +20,9 @@ const laneHeight = 56;
 const faultRowHeight = 16;
 
 /**
- * Draws a finding's timeline with a row for each worker: who held the lock, who was paused and who wrote, and when. Positions are
- * percentages of the width, so that one drawing fits every window. The page's script zooms by changing them.
+ * Draws a finding's timeline with a row for each worker: who held the lock, who was paused and who wrote, and when.
+ * Positions are percentages of the width, so that one drawing fits every window. The page's script zooms by changing
+ * them.
  * @param near the faults that the run recorded for the same time
  */
 export function eventTimeline(evidence: readonly Evidence[], label: string, near: readonly FaultSpan[] = []): Markup {
@@ -91,12 +92,15 @@ export function timeScale(endMs: number): TimeScale {
     endMs,
     share,
     at: (ms) => percent(share(ms)),
-    // A rectangle without a width is not drawn. A very short one is visible by its outline, which does not grow with the zoom.
+    // A rectangle without a width is not drawn. A very short one is visible by its outline, which does not grow with
+    // the zoom.
     length: (fromMs, toMs) => percent(Math.max(0.0001, share(toMs) - share(fromMs))),
   };
 }
 
-/** Turns a job execution's id into a label: `j2/1@2.1` becomes `job j2`, and `j2/3@2.1` becomes `job j2, delivery 3`. */
+/**
+ * Turns a job execution's id into a label: `j2/1@2.1` becomes `job j2`, and `j2/3@2.1` becomes `job j2, delivery 3`.
+ */
 const executionText = (execution: string): string =>
   execution.replace(/^(.*)\/(\d+)@[\d.]+$/, (_, job, nth) => `job ${job}${nth === "1" ? "" : `, delivery ${nth}`}`);
 
@@ -109,11 +113,13 @@ const anchorAt = (share: number): string => (share < 4 ? "start" : share > 96 ? 
 function drawLane(lane: WorkerTimelineLane, index: number, place: TimeScale, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
-  // A worker's last Redis command often caused the violation, so its label takes priority over nearby labels in the timeline.
+  // A worker's last Redis command often caused the violation, so its label takes priority over nearby labels in the
+  // timeline.
   const last = lane.marks.at(-1);
   const marks = lane.marks.map(({ kind, atMs, number, command }) => {
     const hidesLast = last?.command && number !== last.number && place.share(last.atMs) - place.share(atMs) <= 6;
-    // Where events are close together in the timeline, number only some of them, so that the numbers fit even on a phone.
+    // Where events are close together in the timeline, number only some of them, so that the numbers fit even on a
+    // phone.
     const numbered = !hidesLast && place.share(atMs) - lastNumber > 6;
     if (numbered) lastNumber = place.share(atMs);
     return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${anchorAt(place.share(atMs))}">${number}${command !== undefined && ` ${truncateChartLabel(command, 12)}`}</text>`}`;
@@ -167,7 +173,10 @@ const workerFaults: Readonly<Record<string, string>> = {
   "worker-terminate": "ended",
 };
 
-/** The label of a fault in a worker's timeline row. It says "by this test", so that nobody takes the fault for an accident. */
+/**
+ * The label of a fault in a worker's timeline row. It says "by this test", so that nobody takes the fault for an
+ * accident.
+ */
 const inLane = ({ name }: FaultSpan) => ({ name: `${workerFaults[name] ?? name} by this test`, target: "" });
 
 /** Draws a fault's label at the start or the end of its time span, whichever has more room. */

@@ -1,5 +1,5 @@
-// The counterpart of contestant.ts for a Yjs application. The bare loop is a hand-written version of the same steps, final exchange and
-// checks, and runs in real time.
+// The counterpart of contestant.ts for a Yjs application. The bare loop is a hand-written version of the same steps,
+// final exchange and checks, and runs in real time.
 import { isDeepStrictEqual } from "node:util";
 import type { Doc } from "yjs";
 import type { Picker } from "../../../harness/contracts/replicas.ts";

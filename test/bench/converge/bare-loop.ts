@@ -27,8 +27,9 @@ interface Message {
 const IDS = ["fra", "cai", "iad", "gru"];
 
 /**
- * A simple hand-written test loop, the baseline for the runner's speed. It runs the same schedules on the same replicas, cycles through the
- * encodings, and compares the replicas after a final exchange. It has no oracles and tracks no coverage.
+ * A simple hand-written test loop, the baseline for the runner's speed. It runs the same schedules on the same
+ * replicas, cycles through the encodings, and compares the replicas after a final exchange. It has no oracles and
+ * tracks no coverage.
  */
 export class BareLoop {
   private readonly adapter: CrdtAdapter;
@@ -142,7 +143,9 @@ export class BareLoop {
     if (replica.apply(operation) === undefined) this.own[region]!++;
   }
 
-  /** Restores one region from its backup: the first one, starting at `first`, that has made no change since the backup. */
+  /**
+   * Restores one region from its backup: the first one, starting at `first`, that has made no change since the backup.
+   */
   private restore(first: number): void {
     const { adapter, regions, versions } = this;
     for (let step = 0; step < regions; step++) {
@@ -238,7 +241,10 @@ export class BareLoop {
 const shownItems = (replica: Replica, field: string): ArrayLike<unknown> =>
   (replica.value() as Record<string, ArrayLike<unknown> | undefined>)[field] ?? "";
 
-/** Returns the target of a move or an erase. A tree node is listed together with its parent, so only the node is returned. */
+/**
+ * Returns the target of a move or an erase. A tree node is listed together with its parent, so only the node is
+ * returned.
+ */
 function valueToMove(type: string, kind: OperationKind, item: unknown): unknown {
   if (kind !== "move" && kind !== "erase") return undefined;
   return type === "tree" ? (item as [string, string])[0] : item;

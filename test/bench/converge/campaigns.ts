@@ -9,7 +9,10 @@ import { type Benchmark, type Figure, median } from "../figure.ts";
 import { isShort, sized } from "../size.ts";
 import type { Shrunk } from "./shrink-program.ts";
 
-/** A virtual machine's speed varies by a third from one second to the next. Short time slices expose all sides to this equally. */
+/**
+ * A virtual machine's speed varies by a third from one second to the next. Short time slices expose all sides to this
+ * equally.
+ */
 const TURN_MS = 250;
 const SECONDS_EACH = 35;
 /** The JIT compiler is still busy in the first seconds, and a single-threaded campaign leaves it a core of its own. */
@@ -107,7 +110,8 @@ export const convergeThreads: Benchmark = {
 
 async function schedulesInTurns(secondsEach: number) {
   const sides = [[campaign("1")], [campaign("2")], [campaign("1"), campaign("1")]];
-  // With `--short`, campaigns run to completion, because on a busy machine a time slice might end before the first schedule.
+  // With `--short`, campaigns run to completion, because on a busy machine a time slice might end before the first
+  // schedule.
   if (!isShort) await runInTurns(sides, secondsEach);
   const [one, threads, processes] = (await Promise.all(sides.map(schedulesOf))) as [number, number, number];
   return { one, threads, processes };
@@ -129,7 +133,10 @@ async function runInTurns(sides: readonly Campaign[][], secondsEach: number): Pr
 /** Without `--short`, a campaign runs until the benchmark interrupts it. */
 const LENGTH = sized(["--time", "10m"], ["--schedules", "50"]);
 
-/** Starts a campaign. If the benchmark exits first, the campaign may be suspended, and only SIGKILL ends a suspended process. */
+/**
+ * Starts a campaign. If the benchmark exits first, the campaign may be suspended, and only SIGKILL ends a suspended
+ * process.
+ */
 const campaign = (threads: string) =>
   execa(process.execPath, commandOf(...LENGTH, "--seed", "1", "--ops", "20", "--threads", threads), {
     reject: false,
@@ -144,7 +151,8 @@ function signal(campaigns: readonly Campaign[], name: NodeJS.Signals): void {
 
 async function schedulesOf(campaigns: readonly Campaign[]): Promise<number> {
   const ended = await Promise.all(campaigns);
-  // On a busy machine, the warm-up can end before a campaign has started. Such a campaign has run no schedules and has no output.
+  // On a busy machine, the warm-up can end before a campaign has started. Such a campaign has run no schedules and has
+  // no output.
   const begun = ended.filter(
     ({ stdout, signal, exitCode }) => stdout !== "" || (signal !== "SIGINT" && exitCode !== 130),
   );

@@ -1,5 +1,6 @@
-// Runs one contestant of a benchmark. Each has its own process, so that the JIT compiler optimises the code for that contestant's objects
-// only. The process receives batches of schedules, runs them, and replies with each batch's CPU time in µs.
+// Runs one contestant of a benchmark. Each has its own process, so that the JIT compiler optimises the code for that
+// contestant's objects only. The process receives batches of schedules, runs them, and replies with each batch's CPU
+// time in µs.
 //   node contestant.mjs MODULE CONTESTANT EVENTS
 import type { CrdtModule } from "../../../harness/contracts/crdt-adapter.ts";
 import { POOL_COUNT } from "../../../harness/converge/schedule/key-pool.ts";

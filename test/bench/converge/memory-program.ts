@@ -1,5 +1,5 @@
-// Runs schedules on the reference document, or on the given file. After the warm-up, and after every tenth of the schedules, it forces a
-// garbage collection and records the heap size. Prints the sizes in MB. Requires --expose-gc.
+// Runs schedules on the reference document, or on the given file. After the warm-up, and after every tenth of the
+// schedules, it forces a garbage collection and records the heap size. Prints the sizes in MB. Requires --expose-gc.
 
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { profileApplication } from "../../../harness/converge/replicas/profile.ts";

@@ -15,7 +15,10 @@ export interface Race {
   durationMs: number;
 }
 
-/** A contestant's schedules per second of CPU time, and its ratio to the first contestant. Both are medians over the rounds. */
+/**
+ * A contestant's schedules per second of CPU time, and its ratio to the first contestant. Both are medians over the
+ * rounds.
+ */
 export interface Place {
   perSecond: number;
   ratio: number;
@@ -26,8 +29,8 @@ const ROUND_MS = 150;
 const WARM_UP = 0.3;
 
 /**
- * Runs the same schedules on each contestant, in separate processes. The runs are interleaved, so that other load on the machine slows all
- * contestants equally.
+ * Runs the same schedules on each contestant, in separate processes. The runs are interleaved, so that other load on
+ * the machine slows all contestants equally.
  */
 export async function race({ module, contestants, events, durationMs }: Race): Promise<Record<Contestant, Place>> {
   const isApplication = isAbsolute(module);

@@ -1,5 +1,5 @@
-// Finds and shrinks a 60-event counterexample for each broken CRDT that is a modified copy of a correct one. Prints the name, the oracle,
-// the number of remaining events and the CPU time of each, as JSON.
+// Finds and shrinks a 60-event counterexample for each broken CRDT that is a modified copy of a correct one. Prints the
+// name, the oracle, the number of remaining events and the CPU time of each, as JSON.
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { POOL_COUNT } from "../../../harness/converge/schedule/key-pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";

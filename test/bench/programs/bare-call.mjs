@@ -1,5 +1,5 @@
-// Calls a lock's module as `--rate max --call` does, without Holdfast: IN_FLIGHT concurrent cycles, with the socket writes of each
-// event loop turn combined. Prints the cycles per second. Arguments: PORT IN_FLIGHT SECONDS.
+// Calls a lock's module as `--rate max --call` does, without Holdfast: IN_FLIGHT concurrent cycles, with the socket
+// writes of each event loop turn combined. Prints the cycles per second. Arguments: PORT IN_FLIGHT SECONDS.
 import { Socket } from "node:net";
 
 const [port, inFlight, seconds] = process.argv.slice(2).map(Number);

@@ -1,9 +1,9 @@
-// Does the same work as the harness, without its instrumentation. A producer adds jobs to a stream at random times. Workers take a job,
-// acquire a lock as set-nx does, check that they still own the delivery, write the job's effect to a second server, acknowledge the job and
-// release the lock.
+// Does the same work as the harness, without its instrumentation. A producer adds jobs to a stream at random times.
+// Workers take a job, acquire a lock as set-nx does, check that they still own the delivery, write the job's effect to
+// a second server, acknowledge the job and release the lock.
 // Each worker prints its median acquire latency in ns. As in the harness, this includes generating the token.
-// By default, a worker acquires the lock as soon as it has a job, and then requests the next job. With `asks-first`, it requests the next
-// job first, as the harness's workers do, so that this read does not delay the acquire.
+// By default, a worker acquires the lock as soon as it has a job, and then requests the next job. With `asks-first`, it
+// requests the next job first, as the harness's workers do, so that this read does not delay the acquire.
 // Arguments: `producer` PORT JOBS_PER_SECOND SECONDS WORKERS, or `worker` PORT EFFECTS_PORT NAME HOLD_MS [asks-first].
 import { randomBytes } from "node:crypto";
 import { Redis } from "ioredis";

@@ -1,5 +1,5 @@
-// Does the same work as `harness lock --rate max`, without a journal: IN_FLIGHT concurrent acquire-release cycles with the commands of
-// set-nx, using auto-pipelining. Prints the cycles per second. Arguments: PORT IN_FLIGHT SECONDS.
+// Does the same work as `harness lock --rate max`, without a journal: IN_FLIGHT concurrent acquire-release cycles with
+// the commands of set-nx, using auto-pipelining. Prints the cycles per second. Arguments: PORT IN_FLIGHT SECONDS.
 import { randomBytes } from "node:crypto";
 import { Redis } from "ioredis";
 

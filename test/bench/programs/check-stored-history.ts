@@ -1,5 +1,5 @@
-// Reads, validates and checks the history in a folder, builds the result, and writes the report to the same folder. Prints the memory use
-// and the durations as JSON. Each duration is given as both wall time and CPU time, in ms.
+// Reads, validates and checks the history in a folder, builds the result, and writes the report to the same folder.
+// Prints the memory use and the durations as JSON. Each duration is given as both wall time and CPU time, in ms.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readStoredHistory } from "../../../harness/history/read.ts";

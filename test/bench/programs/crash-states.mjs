@@ -1,6 +1,7 @@
-// The baseline for the worker-kill benchmark: a minimal crash test that detects only lost jobs, and supports only Redis.
-// It takes a snapshot after each write before the job's effect, then restarts Redis and a worker from each one with the clock advanced.
-// Usage: SERVER_PORT=N RELAY_PORT=N LIBFAKETIME=path/to/libfaketime.so node crash-states.mjs 'COMMAND THAT ADDS A JOB' 'WORKER' 'TEXT OF THE EFFECT'
+// The baseline for the worker-kill benchmark: a minimal crash test that detects only lost jobs, and supports only
+// Redis. It takes a snapshot after each write before the job's effect, then restarts Redis and a worker from each one
+// with the clock advanced. Usage: SERVER_PORT=N RELAY_PORT=N LIBFAKETIME=path/to/libfaketime.so node crash-states.mjs
+// 'COMMAND THAT ADDS A JOB' 'WORKER' 'TEXT OF THE EFFECT'
 import { execSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { copyFileSync, mkdtempSync, rmSync } from "node:fs";

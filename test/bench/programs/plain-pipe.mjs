@@ -1,4 +1,5 @@
-// A minimal TCP proxy that forwards data in both directions. Argument: the upstream port. Prints the port that it listens on.
+// A minimal TCP proxy that forwards data in both directions. Argument: the upstream port. Prints the port that it
+// listens on.
 import { connect, createServer } from "node:net";
 
 const upstreamPort = Number(process.argv[2]);

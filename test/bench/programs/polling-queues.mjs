@@ -1,4 +1,5 @@
-// A pg-boss worker that polls five queues at the default interval. With an argument, it adds the job of that id instead.
+// A pg-boss worker that polls five queues at the default interval. With an argument, it adds the job of that id
+// instead.
 import { createRequire } from "node:module";
 
 const { PgBoss } = createRequire(new URL("../../tools/", import.meta.url))("pg-boss");

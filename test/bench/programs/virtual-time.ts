@@ -1,5 +1,5 @@
-// Runs one workload on just the virtual-time engine and the Redis model, and prints the CPU time per unit of work in ms.
-// Usage: virtual-time.mjs jobs|schedules|bullmq COUNT [COUNT_BEFORE]
+// Runs one workload on just the virtual-time engine and the Redis model, and prints the CPU time per unit of work in
+// ms. Usage: virtual-time.mjs jobs|schedules|bullmq COUNT [COUNT_BEFORE]
 import { deepStrictEqual, strictEqual } from "node:assert";
 import { randomUUID } from "node:crypto";
 import { randomStream } from "../../../harness/core/random-stream.ts";

@@ -14,7 +14,10 @@ const blockedClients = async () => Number(/blocked_clients:(\d+)/.exec(await red
 describe("the proxy's managed-failover fault", () => {
   const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
 
-  /** Returns the replies that a client gets to reads, writes, scripts and a transaction. Errors are reduced to their code. */
+  /**
+   * Returns the replies that a client gets to reads, writes, scripts and a transaction. Errors are reduced to their
+   * code.
+   */
   async function answersTo(client) {
     const calls = [
       () => client.get("a"),

@@ -1,4 +1,5 @@
-// test/gate/docs/readme-rows.test.ts runs the whole worker test on the example. test/long/app/worker-test.test.ts has each defect with its fix.
+// test/gate/docs/readme-rows.test.ts runs the whole worker test on the example. test/long/app/worker-test.test.ts has
+// each defect with its fix.
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";

@@ -7,7 +7,10 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 const root = join(dirname(fileURLToPath(import.meta.url)), "../../..");
 let house: string;
 
-/** Builds a miniature project with the same folders and import rules, containing valid files and one violation of each rule. */
+/**
+ * Builds a miniature project with the same folders and import rules, containing valid files and one violation of each
+ * rule.
+ */
 beforeAll(async () => {
   house = mkdtempSync(join(root, "dist.rules-"));
   for (const file of [".dependency-cruiser.cjs", "tsconfig.json", "package.json"]) {

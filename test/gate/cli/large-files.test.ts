@@ -1,4 +1,5 @@
-// Each file that a user names is refused by its size, before anything reads it. The files are sparse, so they use no disk space.
+// Each file that a user names is refused by its size, before anything reads it. The files are sparse, so they use no
+// disk space.
 import { mkdirSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";

@@ -81,7 +81,8 @@ describe("harness app", () => {
     "skips no default test silently with the options %j",
     async (sample) => {
       const { tests, skippedTests, leftOut } = await plan(sample);
-      // These options choose what is under test, and with it another list of tests. Other options are compared within that choice.
+      // These options choose what is under test, and with it another list of tests. Other options are compared within
+      // that choice.
       const subject = Object.entries(sample).filter(
         ([key, value]) =>
           value === "" || /^(virtual|scenario|tests|due|request|http|bullmq|postgres|effect(Sql|Http))$/.test(key),
@@ -91,7 +92,8 @@ describe("harness app", () => {
         ...(sample.effectCommand && { effect: "sent (\\S+)" }),
       });
       const count = (list, name) => list.filter((one) => one === name).length;
-      // --faults and --only-faults name the default faults that they remove as a group. Every other test is named by itself.
+      // --faults and --only-faults name the default faults that they remove as a group. Every other test is named by
+      // itself.
       const group = sample.faults ? "the default faults" : sample.onlyFaults && "the other default faults";
       const isInGroup = (name) => group && DEFAULT_FAULTS.includes(name) && name !== sample.onlyFaults;
       for (const name of usual.tests.filter((one) => count(tests, one) < count(usual.tests, one)))

@@ -33,7 +33,9 @@ const JOBS = { start: "node enqueue.mjs {id}", effect: "sent (\\S+)" };
 const ACTIONS = { scenario: "../../../../examples/checkout/checkout.scenario.mjs" };
 const sides = ["--lock set-nx", "--lock set-nx-fenced"];
 
-/** For each kind of run: its command, its options, the options that select it, and the function that makes its request. */
+/**
+ * For each kind of run: its command, its options, the options that select it, and the function that makes its request.
+ */
 const RUNS = [
   ["lock", lockOptionTable, {}, inProject(makeLockRequest)],
   ["converge", convergeOptionTable, { crdt: "pn-counter", schedules: "30" }, inProject(makeConvergeRequest)],

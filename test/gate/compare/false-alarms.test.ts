@@ -43,8 +43,9 @@ describe("a real performance change between two compared configurations", () => 
     expect(large).toBeGreaterThan(0.9);
   });
 
-  // The expected power is that of a t-test on 0.955 times as many pairs, because the signed-rank test has an efficiency of 3 / pi
-  // for normal noise (Lehmann, Nonparametrics, 1975). 2.093 is the 97.5th percentile of t with 19 degrees of freedom.
+  // The expected power is that of a t-test on 0.955 times as many pairs, because the signed-rank test has an efficiency
+  // of 3 / pi for normal noise (Lehmann, Nonparametrics, 1975). 2.093 is the 97.5th percentile of t with 19 degrees of
+  // freedom.
   it.each([0.4, 0.7, 1])(
     "of %f standard deviations is detected in 20 pairs of benchmark rounds as often as statistical theory predicts",
     (deviations) => {
@@ -52,7 +53,8 @@ describe("a real performance change between two compared configurations", () => 
       const change = Math.expm1(deviations * Math.SQRT2 * noise);
       const one = (random: () => number) => family({ random, weather: 0, noise }, 20, "turns", change).slice(0, 1);
       const theory = normalShare(deviations * Math.sqrt((3 / Math.PI) * 20) - 2.093);
-      // The tolerance covers up to three standard errors for 800 simulated comparisons, plus the error of the approximation.
+      // The tolerance covers up to three standard errors for 800 simulated comparisons, plus the error of the
+      // approximation.
       expect(Math.abs(alarms(800, one, bare) - theory)).toBeLessThan(0.075);
     },
   );

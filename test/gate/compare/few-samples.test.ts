@@ -6,14 +6,18 @@ import type { BaseAndHeadMetric } from "../../../reports/compare/judge.ts";
 import { alarms, bare } from "../../unit/reports/compare/simulation.ts";
 
 // These tests justify the minimum number of requests per round for each percentile (MIN_SAMPLES_PER_PERCENTILE).
-// Latencies are log-normal, one request in twenty is four times as slow, and both rounds of a pair share the same machine drift.
+// Latencies are log-normal, one request in twenty is four times as slow, and both rounds of a pair share the same
+// machine drift.
 
 const shares = { p50: 0.5, p90: 0.9, p99: 0.99 } as const;
 const rounds = 7;
 /** The metrics that are compared for a short round: two medians, and the fraction of jobs that were completed. */
 const family = ["acquire.p50", "response.p50", "achieved"];
 
-/** Returns how often a comparison of seven pairs of rounds reports a change, if the first metric rises by the fraction `change`. */
+/**
+ * Returns how often a comparison of seven pairs of rounds reports a change, if the first metric rises by the fraction
+ * `change`.
+ */
 function found(percentile: keyof typeof shares, requests: number, change: number): number {
   const one = (random: () => number): BaseAndHeadMetric[] => {
     const normal = randomNormal.source(random)();

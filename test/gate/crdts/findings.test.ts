@@ -3,8 +3,8 @@ import { type JsonSchema, LoroDoc } from "loro-crdt";
 import { describe, expect, it } from "vitest";
 import * as yjs from "yjs";
 
-// Reproduces what searches found in CRDT libraries, using only the library. These tests pin actual behaviour, not desired
-// behaviour. If one fails after an upgrade, the library has improved and its adapter can be made stricter.
+// Reproduces what searches found in CRDT libraries, using only the library. These tests pin actual behaviour, not
+// desired behaviour. If one fails after an upgrade, the library has improved and its adapter can be made stricter.
 
 describe("automerge 3.6", () => {
   type Content = { map: Record<string, unknown> };

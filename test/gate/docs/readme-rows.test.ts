@@ -7,7 +7,10 @@ import { findFix, rows } from "../../support/readme-rows.ts";
 import { bin } from "../../support/run-harness.ts";
 import { project } from "../../support/simulations/project.ts";
 
-/** For each row, the property that its broken program violates, and any options that shorten its search. They change no fault or guarantee. */
+/**
+ * For each row, the property that its broken program violates, and any options that shorten its search. They change no
+ * fault or guarantee.
+ */
 const RUNS = {
   "a queue worker": { violated: "idempotent" },
   "a service with API tests": { violated: "serializable" },

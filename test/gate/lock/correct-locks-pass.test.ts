@@ -11,7 +11,10 @@ const files = [...readdirSync(folder), "with-metrics.ts"];
 
 let project: string | undefined;
 
-/** Writes a lock that registers a counter in a metrics-style package, whose process-wide registry rejects duplicate names. */
+/**
+ * Writes a lock that registers a counter in a metrics-style package, whose process-wide registry rejects duplicate
+ * names.
+ */
 function writeLockWithMetrics(): string {
   // The folder is inside the repository, so that the lock can resolve its other dependencies.
   mkdirSync("harness-results", { recursive: true });

@@ -9,13 +9,18 @@ import { folderForTest, latestRun, ROUNDS_ONLY, startHarness } from "../../suppo
 interface Bug {
   what: string;
   reports: readonly string[];
-  /** The lock with the defect. If the report is not about an npm library, this is a built-in lock of the same design. */
+  /**
+   * The lock with the defect. If the report is not about an npm library, this is a built-in lock of the same design.
+   */
   lock: string;
   /** A correct lock that must have no finding in the same situation. */
   sound?: string;
   /** How to reproduce the bug: a scenario of `harness matrix`, or options for `harness lock`. */
   situation: string | Record<string, string>;
-  /** Each pattern must match a finding or warning (`check: class: message`), or a lost-lock notification (`lost: reason`). */
+  /**
+   * Each pattern must match a finding or warning (`check: class: message`), or a lost-lock notification
+   * (`lost: reason`).
+   */
   shows: readonly RegExp[];
 }
 

@@ -47,8 +47,8 @@ afterAll(async () => {
 });
 
 /**
- * Opens a PostgreSQL connection that sends in chunks of random sizes. `ask` collects replies until their type letters match a
- * pattern.
+ * Opens a PostgreSQL connection that sends in chunks of random sizes. `ask` collects replies until their type letters
+ * match a pattern.
  */
 async function connect(address, { pieceBytes = () => 2 ** 30, version = STARTUP } = {}) {
   const socket = net.connect(address);

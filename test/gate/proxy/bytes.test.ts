@@ -24,7 +24,9 @@ afterEach(async () => {
   for (const id of set) await heal(id);
 });
 
-/** Times `work`. The clock starts before anything is sent, so that the result is never shorter than an injected delay. */
+/**
+ * Times `work`. The clock starts before anything is sent, so that the result is never shorter than an injected delay.
+ */
 async function timed<Value>(work: () => Promise<Value>): Promise<{ value: Value; ms: number }> {
   const start = performance.now();
   const value = await work();

@@ -1,5 +1,5 @@
-// Checks that in-process test clients, such as supertest, are redirected to the service that Holdfast started, under each test
-// runner.
+// Checks that in-process test clients, such as supertest, are redirected to the service that Holdfast started, under
+// each test runner.
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -53,8 +53,8 @@ describe.each(examples)("the example result $name", ({ name, make }) => {
       const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
       expect(text).not.toMatch(/undefined|NaN|\[object|Infinity/);
       if (reporter === "html" && !GOLDEN_PAGES.includes(name)) return expectContent(text, result);
-      // The snapshot pins a page's text, but not its styles, scripts and charts, which change often and are checked in a browser.
-      // The embedded result is removed too, because its compressed bytes depend on the zlib version.
+      // The snapshot pins a page's text, but not its styles, scripts and charts, which change often and are checked in
+      // a browser. The embedded result is removed too, because its compressed bytes depend on the zlib version.
       const words = reporter === "html" ? structureOf(text.replace(/(?<=data-result=")[^"]+/g, "")) : text;
       await expect(words).toMatchFileSnapshot(golden(`${name}.${reporter}.txt`));
     },
@@ -104,7 +104,10 @@ function expectContent(page: string, result): void {
   expect(expected.filter((text) => !shown.includes(letters(text)))).toEqual([]);
 }
 
-/** Reduces a page to its elements, classes, ids and text, with one block or table row per line. Styles, scripts, charts and the charts' numbers are removed. */
+/**
+ * Reduces a page to its elements, classes, ids and text, with one block or table row per line. Styles, scripts, charts
+ * and the charts' numbers are removed.
+ */
 function structureOf(page: string): string {
   return page
     .replace(/<(style|script)>[\s\S]*?<\/\1>/g, "")

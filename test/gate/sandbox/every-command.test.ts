@@ -38,8 +38,9 @@ const SERVICE = "--workers 1 --jobs 2 --faults none --request 'GET /'";
 const PLAN = "harness-results/latest/plan.json";
 
 /**
- * The command lines of each command, which run in one project. `loads: false` is for a line that is valid without loading the module.
- * `beside` runs at the same time. A command that loads none of the user's code has the reason instead.
+ * The command lines of each command, which run in one project. `loads: false` is for a line that is valid without
+ * loading the module. `beside` runs at the same time. A command that loads none of the user's code has the reason
+ * instead.
  */
 const ROWS = {
   scan: ["scan"],
@@ -54,7 +55,8 @@ const ROWS = {
   matrix: [`matrix ${LOCK} --scenario contention --dry-run`, `matrix ${LOCK} --scenario contention`],
   converge: [{ line: `${CONVERGE} --dry-run`, loads: false }, CONVERGE, `replay ${PLAN}`],
   compare: [`compare --run "${LOCK}" "${LOCK}" --dry-run`],
-  // This lock cannot be simulated, so its search takes minutes on real processes. test/long/sandbox/lock-trials.test.ts runs it.
+  // This lock cannot be simulated, so its search takes minutes on real processes. test/long/sandbox/lock-trials.test.ts
+  // runs it.
   explore: [{ line: `explore ${LOCK} --dry-run`, loads: false }, "explore count.sim.mjs --cores 1"],
   app: [
     { line: `app ${SERVICE} --dry-run -- node server.mjs`, loads: false },

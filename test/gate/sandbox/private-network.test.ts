@@ -8,7 +8,10 @@ import { bin, leftoversOf, startHarness, until } from "../../support/run-harness
 import { hasNamespaces } from "../../support/sandbox.ts";
 import { project, usersServer } from "../../support/simulations/project.ts";
 
-/** A safety check that stops a fixture before it connects to a default port, unless it runs in its own network namespace. */
+/**
+ * A safety check that stops a fixture before it connects to a default port, unless it runs in its own network
+ * namespace.
+ */
 const ONLY_INSIDE = `if (fs.readlinkSync("/proc/self/ns/net") === "${process.platform === "linux" && readlinkSync("/proc/self/ns/net")}") throw new Error("not private");`;
 const HEAD = `import fs from "node:fs"; import pg from "pg"; import { Redis } from "ioredis";
 const laptop = { host: "localhost", port: 5432, user: "shop", password: "of the laptop", database: "shop" };`;
@@ -99,7 +102,8 @@ describe.runIf(hasNamespaces)("in a private network", () => {
 });
 
 describe("a search on real service processes, on a machine without Linux namespaces or /proc", () => {
-  // The service resolves its provider's name to this test's listener, so a call that is not blocked reaches nothing else.
+  // The service resolves its provider's name to this test's listener, so a call that is not blocked reaches nothing
+  // else.
   const makeServer = (port) => `import { createServer, get } from "node:http";
 import pg from "pg";
 const pool = new pg.Pool().on("error", () => {});

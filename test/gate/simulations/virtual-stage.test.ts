@@ -727,8 +727,8 @@ describe("faults in a simulation", () => {
   });
 
   describe("a fault that a search prints has the same effect when it is passed to sim.inject", () => {
-    // The second INCR runs at 1.25 s. Its value shows whether keys survived and whether it ran twice. The last line shows whether
-    // scripts survived.
+    // The second INCR runs at 1.25 s. Its value shows whether keys survived and whether it ran twice. The last line
+    // shows whether scripts survived.
     const probe = {
       "a.mjs": `${IOREDIS}
         process.on("SIGTERM", () => console.log("SIGTERM")); redis.on("error", () => {});

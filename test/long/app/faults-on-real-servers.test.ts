@@ -1,7 +1,7 @@
-// Tests of `harness app` that need real processes and servers: fault targeting, what the proxy and MONITOR observe, and how programs are
-// started and stopped.
-// Trial logic is tested on a fake clock in gate/harness/jobs/trial.test.ts, and verdicts in gate/app/virtual-time.test.ts.
-// The longest tests come first, so that the others run while they wait.
+// Tests of `harness app` that need real processes and servers: fault targeting, what the proxy and MONITOR observe, and
+// how programs are started and stopped.
+// Trial logic is tested on a fake clock in gate/harness/jobs/trial.test.ts, and verdicts in
+// gate/app/virtual-time.test.ts. The longest tests come first, so that the others run while they wait.
 import { spawnSync } from "node:child_process";
 import { join, resolve } from "node:path";
 import { test, vi } from "vitest";
@@ -66,7 +66,9 @@ test.concurrent("a client that stays on a hung Redis primary is reported as stuc
   expect(follows.exitCode, follows.why).toBe(0);
 });
 
-/** Kills a worker that acknowledges each job after it has written the job's line to a file. Such a kill repeats the job. */
+/**
+ * Kills a worker that acknowledges each job after it has written the job's line to a file. Such a kill repeats the job.
+ */
 function killAfterLogLine(variables: string[], ...options: string[]) {
   const program = ["node", fixture("acknowledges.mjs")];
   const log = join(home, `labels-${[...variables, ...options].join("")}.log`);
@@ -311,7 +313,8 @@ test.concurrent("harness app tells apart workers that share a Redis port, and fi
 }) => {
   const port = await freePort("127.0.0.1");
   const options = ["--listen", `${port}`, "--env", `REDIS_URL=redis://127.0.0.1:${port}`, "--env", "STUBBORN=1"];
-  // The unique duration identifies the daemon. Without prlimit, Holdfast cannot find a process that has cleared its environment.
+  // The unique duration identifies the daemon. Without prlimit, Holdfast cannot find a process that has cleared its
+  // environment.
   const daemon = `sleep ${1e6 + process.pid}`;
   const startsDaemon = spawnSync("prlimit", ["--version"]).status === 0 ? `env -i setsid ${daemon} &` : "";
   const program = ["sh", "-c", `${startsDaemon} exec ${worker.join(" ")}`];

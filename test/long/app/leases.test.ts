@@ -1,4 +1,5 @@
-// Checks that real runs record late releases, last commands and keys without a TTL. unit/harness/jobs tests how they are judged.
+// Checks that real runs record late releases, last commands and keys without a TTL. unit/harness/jobs tests how they
+// are judged.
 import { expect, test, vi } from "vitest";
 import { blamesProgram, enqueue, fixture, runApp, sent } from "../../support/run-app.ts";
 

@@ -1,4 +1,5 @@
-// An option of `harness app` adds to the test of jobs, and never weakens it. gate/harness/commands/app/situations.test.ts plans each pair.
+// An option of `harness app` adds to the test of jobs, and never weakens it.
+// gate/harness/commands/app/situations.test.ts plans each pair.
 import { resolve } from "node:path";
 import { test, vi } from "vitest";
 import { folderForTest, startHarness } from "../../support/run-harness.ts";

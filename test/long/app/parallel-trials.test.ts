@@ -1,4 +1,5 @@
-// Tests which programs may have their fault trials run in parallel. unit/harness/jobs/side-by-side.test.ts tests the scheduling.
+// Tests which programs may have their fault trials run in parallel. unit/harness/jobs/side-by-side.test.ts tests the
+// scheduling.
 import { once } from "node:events";
 import net from "node:net";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
-// Gives the stubs' replies to the providers' real SDKs. They take 300 MB, so this test installs them itself. They run only in the private network.
+// Gives the stubs' replies to the providers' real SDKs. They take 300 MB, so this test installs them itself. They run
+// only in the private network.
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

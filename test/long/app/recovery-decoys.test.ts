@@ -1,4 +1,5 @@
-// A decoy already follows a piece of advice, and shows its symptom for another reason. Each row lists the specific fixes that it gets.
+// A decoy already follows a piece of advice, and shows its symptom for another reason. Each row lists the specific
+// fixes that it gets.
 import { test, vi } from "vitest";
 import { blamesProgram, fixture, runApp, sent } from "../../support/run-app.ts";
 

@@ -7,7 +7,10 @@ const path = fileURLToPath(new URL("../../fixtures/converge/last-writer.ts", imp
 
 afterEach(() => vi.restoreAllMocks());
 
-/** Searches a correct CRDT on a mocked machine that grants it this share of a CPU. Each clock read advances time by 100 ms. */
+/**
+ * Searches a correct CRDT on a mocked machine that grants it this share of a CPU. Each clock read advances time by 100
+ * ms.
+ */
 async function runWithShare(share: number, timeMs?: number) {
   let nowMs = 0;
   vi.spyOn(performance, "now").mockImplementation(() => (nowMs += 100));

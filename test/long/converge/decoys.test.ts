@@ -1,5 +1,6 @@
-// A decoy has the symptom of a well-known sync bug, but another cause. The snapshot lists the rules that fire for it, and the event without
-// which it passes. Before you update it, read the decoy: each cause must be true of it, and each fix must be one that it lacks.
+// A decoy has the symptom of a well-known sync bug, but another cause. The snapshot lists the rules that fire for it,
+// and the event without which it passes. Before you update it, read the decoy: each cause must be true of it, and each
+// fix must be one that it lacks.
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { diagnose } from "../../../harness/converge/oracles/diagnosis.ts";

@@ -28,7 +28,9 @@ interface Mistake {
 
 const order = (a: Write, b: Write) => a.time - b.time || (a.by < b.by ? -1 : 1);
 
-/** A map CRDT stored as a log of writes, which sends only the writes that the receiver lacks. It is correct by default. */
+/**
+ * A map CRDT stored as a log of writes, which sends only the writes that the receiver lacks. It is correct by default.
+ */
 function settings({ gap = 0, keptMs = Number.POSITIVE_INFINITY }: Mistake): CrdtAdapter<Delta, readonly Write[]> {
   const versionOf = (log: readonly Write[]): Version => {
     const version: Record<string, number> = {};

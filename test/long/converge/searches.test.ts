@@ -23,7 +23,8 @@ test.each([
 ])(
   "the convergence search reports exactly one root cause for the buggy app %s with %o",
   async (name, options, cause) => {
-    // Only about one schedule in 200 exposes the race condition, so that case runs as many schedules as a default search.
+    // Only about one schedule in 200 exposes the race condition, so that case runs as many schedules as a default
+    // search.
     const schedules = name === "libraries" ? 60 : options.bug === "race" ? MIN_SCHEDULES.replicas : 200;
     expect((await search(`apps/${name}`, options, { regions: 3, schedules })).causes).toMatchObject([cause]);
   },

@@ -25,8 +25,8 @@ afterAll(() => supervisor.close());
 beforeEach(() => server.flush());
 
 /**
- * A custom CRDT that loses updates. If HALT names a file, the CRDT creates it in the middle of a shard and blocks until it is
- * deleted, so that a test can signal an agent that is certainly busy.
+ * A custom CRDT that loses updates. If HALT names a file, the CRDT creates it in the middle of a shard and blocks until
+ * it is deleted, so that a test can signal an agent that is certainly busy.
  */
 const mine = `
 import { createAdapter as create } from ${JSON.stringify(resolve("dist/workloads/crdts/policies/row-lww.js"))};

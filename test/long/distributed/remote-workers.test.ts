@@ -135,8 +135,8 @@ describe("a lock run with a remote worker", () => {
       const { offsetNs, boundNs } = detail as { offsetNs: number; boundNs: number };
       expect(boundNs).toBeGreaterThan(0);
       expect(boundNs).toBeLessThan(1e9);
-      // Each host measures time from its own start, so the offset does not reveal the skew. A wrong offset would distort event
-      // times.
+      // Each host measures time from its own start, so the offset does not reveal the skew. A wrong offset would
+      // distort event times.
       expect(Number.isFinite(offsetNs)).toBe(true);
     }
     const grants = eventsOf(stored).filter(

@@ -73,7 +73,10 @@ test("every example in the help works as pasted", async () => {
   }
 }, 900_000);
 
-/** Chooses an example's working folder. Examples that store results get their own, so that the shared `latest` is unchanged. */
+/**
+ * Chooses an example's working folder. Examples that store results get their own, so that the shared `latest` is
+ * unchanged.
+ */
 async function folderFor(example: string, env: Record<string, string>): Promise<string> {
   if (example.includes("--resume")) return await folderWithMatrix(env);
   if (example.includes("--defect")) return await folderWithTwoDefects();

@@ -16,7 +16,10 @@ const run = (command: string, cwd: string) =>
 const commandIn = (output: string) => /npx harness .*/.exec(output)?.[0] ?? expect.fail(output);
 
 const CLIENT = 'new (require("ioredis"))().on("error", () => {})';
-/** A project that caches Redis clients in three ways. Each would be stale if simulated processes shared globals or packages. */
+/**
+ * A project that caches Redis clients in three ways. Each would be stale if simulated processes shared globals or
+ * packages.
+ */
 const MONOREPO = {
   "tsconfig.json": '{ "extends": ["./config/base.json"] }',
   "config/base.json": '{ "compilerOptions": { "experimentalDecorators": true, "paths": { "@/*": ["../src/*"] } } }',

@@ -1,5 +1,6 @@
-// A decoy has the symptom of a well-known bug, but another cause. The snapshot lists the rules that fire for it, by their cause and fix.
-// Before you update it, read the decoy: each cause must be true of it, and each fix must be one that it lacks.
+// A decoy has the symptom of a well-known bug, but another cause. The snapshot lists the rules that fire for it, by
+// their cause and fix. Before you update it, read the decoy: each cause must be true of it, and each fix must be one
+// that it lacks.
 import { resolve } from "node:path";
 import { expect, test, vi } from "vitest";
 import { folderForTest, startHarness } from "../../support/run-harness.ts";

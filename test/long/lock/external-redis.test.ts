@@ -147,8 +147,8 @@ describe("with an external Redis server (--redis)", () => {
     const result = lockResultSchema.parse(JSON.parse(stdout));
     expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
     expect(result.arms.at(-1)?.jobs).toMatchObject({ lost: 0, duplicated: 0 });
-    // If a reset drops a reply, the client resends the command and is blocked by its own token. Only the findings that this
-    // occasionally causes are allowed.
+    // If a reset drops a reply, the client resends the command and is blocked by its own token. Only the findings that
+    // this occasionally causes are allowed.
     const resent = ["linearizability", "liveness"];
     expect(resent).toEqual(expect.arrayContaining(result.findings.map(({ check }) => check)));
     expect(result.findings.length > 0 ? [1] : [0, 2], stderr).toContain(exitCode);

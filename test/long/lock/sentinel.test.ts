@@ -26,7 +26,8 @@ describe("harness lock with Redis Sentinel", () => {
       "redis-kill(target=node:1, at=0.5s, for=12s)",
     ]);
     expect(faultErrors(run)).toEqual([]);
-    // Only the first failover is checked, because the sentinels also replace a new primary if it is unresponsive for a second.
+    // Only the first failover is checked, because the sentinels also replace a new primary if it is unresponsive for a
+    // second.
     expect(ofLock(run, "failover")[0]?.target).toMatch(/^node:[23]$/);
     const [kill] = ofLock(run, "redis-kill");
     // Sentinels declare a server down only after a second of silence.
@@ -49,8 +50,8 @@ describe("harness lock with Redis Sentinel", () => {
     // The round must last beyond them.
     const trouble = ["--duration", "12s", "--visibility", "1s", "--ttl", "2500ms", "--keys", "1", "--on-skip", "drop"];
     const faults = `${cut}, refuse(target=client:2-node:1, at=0.3s)`;
-    // With one key and overlapping jobs, each side of the partition almost always has a holder, once the lease that was replicated
-    // before the partition has expired.
+    // With one key and overlapping jobs, each side of the partition almost always has a holder, once the lease that was
+    // replicated before the partition has expired.
     const run = await runLock([...base, ...trouble, "--job-time", "constant(1200ms)", ROUNDS_ONLY, "--faults", faults]);
     expect(faultErrors(run)).toEqual([]);
     expect(exclusion(run)).toContain("broken assumption");

@@ -99,7 +99,8 @@ describe("Redlock when two partitioned clients reach majorities that share one n
       .map(({ class: kind }) => kind);
 
   test.each([
-    // Inject after the grant: a clock jump expires only existing keys, and a node that is down during the acquire does not vote.
+    // Inject after the grant: a clock jump expires only existing keys, and a node that is down during the acquire does
+    // not vote.
     ["a clock that jumps", "redis-clock(step=+20s, target=node:3, on=grant)"],
     ["a node that forgets", "redis-restart(emptied=yes, target=node:3, on=grant)"],
   ])("violates mutual exclusion given %s", async (_, fault) => {

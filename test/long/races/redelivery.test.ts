@@ -1,4 +1,5 @@
-// Tests the `redeliver` fault, which delivers a job twice, and jobs that run before the request that enqueued them ends.
+// Tests the `redeliver` fault, which delivers a job twice, and jobs that run before the request that enqueued them
+// ends.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
-// With `--tests`, all routes share one wait for background repair of partial writes. Sharing it must not change any verdict.
+// With `--tests`, all routes share one wait for background repair of partial writes. Sharing it must not change any
+// verdict.
 import { expect, test } from "vitest";
 import { makeService } from "../../fixtures/scenario/project.ts";
 

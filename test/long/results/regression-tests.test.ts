@@ -23,7 +23,9 @@ const RUNNERS = {
 const lock = readFileSync("test/fixtures/locks/plain-client.mjs", "utf8");
 const badCounter = JSON.stringify(resolve("test/fixtures/converge/bad-counter.mjs"));
 
-/** Runs `harness explore`, and copies the generated regression test out of the run's folder, as the manual describes. */
+/**
+ * Runs `harness explore`, and copies the generated regression test out of the run's folder, as the manual describes.
+ */
 async function exploreAndCopy(cwd, args, nameTest) {
   const { stdout, stderr } = await node(cwd, [bin, "explore", ...args, "--seed", "1", "--cores", "1", "--json"]);
   expect(stdout, stderr).not.toBe("");
@@ -53,7 +55,8 @@ const SUBJECTS = {
     files: counter,
     async emit(cwd) {
       const file = await exploreAndCopy(cwd, ["count.sim.mjs"], ({ counterexample }) => counterexample.test);
-      // Limit the number of schedules. Otherwise, once the bug is fixed, the test would take as long as a default search.
+      // Limit the number of schedules. Otherwise, once the bug is fixed, the test would take as long as a default
+      // search.
       const text = readFileSync(join(cwd, file), "utf8");
       writeFileSync(join(cwd, file), text.replace("counterexample }", "counterexample, schedules: 50, cores: 1 }"));
       return file;
@@ -89,7 +92,8 @@ test.for(combinations)(
     const red = await node(cwd, command);
     expect([red.exitCode, red.all]).toEqual([1, expect.stringContaining(says)]);
 
-    // A passing lock or simulation test runs a slow search, so check it only in Jest, whose sandbox is the hardest case.
+    // A passing lock or simulation test runs a slow search, so check it only in Jest, whose sandbox is the hardest
+    // case.
     if (runner !== "jest" && subject !== "replicas") return;
     for (const [name, text] of Object.entries(files(true))) writeFileSync(join(cwd, name), text);
     const green = await node(cwd, command);

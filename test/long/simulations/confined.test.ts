@@ -10,7 +10,10 @@ async function replayReal(cwd) {
   return { exitCode, ...JSON.parse(stdout) };
 }
 
-/** Builds a simulation that waits for `count` exits, then throws the processes' output followed by the expression `more`. */
+/**
+ * Builds a simulation that waits for `count` exits, then throws the processes' output followed by the expression
+ * `more`.
+ */
 const showing = (spawns, count, more = '""') =>
   simulationOf(
     `${spawns}; while (sim.exits.length < ${count}) await sim.run("100ms");

@@ -157,7 +157,8 @@ test("a simulation enforces PostgreSQL's CONNECT privilege and connection limits
 });
 
 test("pg_class lists tables in the same order after the database is reset between schedules", async () => {
-  // Sorting by xmin gives the order in which the rows were written, which some query plans return if there is no ORDER BY.
+  // Sorting by xmin gives the order in which the rows were written, which some query plans return if there is no ORDER
+  // BY.
   const body = `print(await query("select relname from pg_class where relname in ('one', 'two') order by xmin::text::int, relname"));
     await query("insert into one values (1)");`;
   const files = { "a.sql": "create table one (n int); create table two (n int)" };

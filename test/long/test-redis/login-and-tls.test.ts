@@ -22,8 +22,8 @@ const clientOf = ({ url, tls }) => opened(new Redis(url, { tls, retryStrategy: (
 const firstError = async (options) => String((await once(opened(new Redis(options)), "error"))[0]);
 
 /**
- * Sends inline commands on one connection and returns the replies. They are not pipelined, because Redis may then omit a
- * WRONGPASS.
+ * Sends inline commands on one connection and returns the replies. They are not pipelined, because Redis may then omit
+ * a WRONGPASS.
  */
 async function repliesTo({ host, port }, ...commands) {
   const socket = connect(port, host).on("error", () => {});

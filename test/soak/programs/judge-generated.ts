@@ -31,16 +31,17 @@ function newRecipe(random: RandomStream, mistake: Recipe["mistake"], tries = 50)
 }
 
 /**
- * The targeted schedules that have already exposed a bug. They run first to save time. The order cannot affect the result, because a real
- * search runs all targeted schedules.
+ * The targeted schedules that have already exposed a bug. They run first to save time. The order cannot affect the
+ * result, because a real search runs all targeted schedules.
  */
 const successful = new Set<string>();
 const nameOf = (mistake: string, { faults, workers, ttlMs }: Schedule) =>
   JSON.stringify([mistake, faults, workers, ttlMs]);
 
 /**
- * Even numbers generate correct locks, and odd numbers cycle through the bugs. A broken lock first runs one randomly chosen targeted
- * schedule, which is also checked for wrongly stated causes. It then runs targeted schedules until the expected property is violated.
+ * Even numbers generate correct locks, and odd numbers cycle through the bugs. A broken lock first runs one randomly
+ * chosen targeted schedule, which is also checked for wrongly stated causes. It then runs targeted schedules until the
+ * expected property is violated.
  */
 async function judgeGenerated(number: number): Promise<Answer> {
   const random = randomStream(Number(seed), "generated", number);

@@ -1,5 +1,5 @@
-// Runs random schedules of `harness explore` sequentially: node play-schedules.mjs SUBJECT SEED COUNT HASHES. Prints a line for each batch,
-// with the number of schedules, their findings, and a hash of all events.
+// Runs random schedules of `harness explore` sequentially: node play-schedules.mjs SUBJECT SEED COUNT HASHES. Prints a
+// line for each batch, with the number of schedules, their findings, and a hash of all events.
 import { createHash } from "node:crypto";
 import type { LockUnderSearch } from "../../../harness/lock/explore/play.ts";
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";

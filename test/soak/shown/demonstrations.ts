@@ -12,7 +12,9 @@ const timeout = ["--command-timeout", "150ms"];
 const replicated = ["--topology", "replicated"];
 const longJobs = ["--job-time", "constant(1500ms)", "--ttl", "10s", "--visibility", "400ms", "--concurrency", "64"];
 
-/** client:1 can reach nodes 1, 2 and 3, and client:2 can reach nodes 3, 4 and 5, so node:3 decides who has a majority. */
+/**
+ * client:1 can reach nodes 1, 2 and 3, and client:2 can reach nodes 3, 4 and 5, so node:3 decides who has a majority.
+ */
 const split = "partition(a=client:1, b=node:4+node:5), partition(a=client:2, b=node:1+node:2)";
 const twoMajorities = [
   "--topology",
@@ -154,7 +156,9 @@ export const usual = [
   "1",
 ];
 
-/** Builds the arguments of a demonstration's command. If an option is given twice, only the overriding value is kept. */
+/**
+ * Builds the arguments of a demonstration's command. If an option is given twice, only the overriding value is kept.
+ */
 export function commandOf({ plan, options = [] }: Demonstration): string[] {
   const merged = new Map<string, string>();
   for (const words of [usual, options]) {

@@ -1,9 +1,9 @@
-// Measures the depth of the simulation search: for each pair in depth/pairs.cjs, how many seeds find the bug with the default options.
-// The seeds of a pair share one process. Each seed is charged the CPU time that the process needed for the same number of schedules after
-// it started, so the seed runs as many schedules as the command would.
+// Measures the depth of the simulation search: for each pair in depth/pairs.cjs, how many seeds find the bug with the
+// default options. The seeds of a pair share one process. Each seed is charged the CPU time that the process needed for
+// the same number of schedules after it started, so the seed runs as many schedules as the command would.
 // `--bin` is the bin/harness.js of another built checkout. Version 0.2.0 starts new processes for each seed.
-// `--fixed` searches the fixed versions. `--schedules` replaces the time limit, and `--shards` splits the schedules. The shards run
-// sequentially until one finds the bug, and the figures are those of that shard.
+// `--fixed` searches the fixed versions. `--schedules` replaces the time limit, and `--shards` splits the schedules.
+// The shards run sequentially until one finds the bug, and the figures are those of that shard.
 
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
@@ -77,7 +77,10 @@ function printRow(name: string, ...cells: unknown[]): void {
   console.log(name.padEnd(22) + cells.map((cell) => String(cell).padStart(11)).join(""));
 }
 
-/** Runs a checkout's search once per seed. The search is loaded from source, and uses the checkout's built simulation process. */
+/**
+ * Runs a checkout's search once per seed. The search is loaded from source, and uses the checkout's built simulation
+ * process.
+ */
 async function searchSeeds(
   checkout: string,
   member: string,

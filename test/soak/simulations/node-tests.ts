@@ -1,4 +1,5 @@
-// Runs Node's own net, http, timers and module tests as simulated processes, to measure how faithfully virtual time imitates Node.
+// Runs Node's own net, http, timers and module tests as simulated processes, to measure how faithfully virtual time
+// imitates Node.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { getDefaultAutoSelectFamilyAttemptTimeout } from "node:net";
 import { join, resolve } from "node:path";
@@ -19,7 +20,10 @@ const NOT_CHOSEN: Readonly<Record<string, RegExp>> = {
     /require\(['"](node:)?(child_process|cluster|worker_threads|dgram|tls|https|http2)['"]\)/,
 };
 
-/** Matches a test that modifies a Node module. All schedules in a process share those modules, so the next test gets a new process. */
+/**
+ * Matches a test that modifies a Node module. All schedules in a process share those modules, so the next test gets a
+ * new process.
+ */
 const CHANGES_NODE =
   /\.prototype\b|\b(net|http|Module|EventEmitter|events|fs|Date|global|process|console|require)\.[\w.]+ = |setDefault|domain|PerformanceObserver|createHook|diagnostics_channel|freeze|delete global/;
 

@@ -11,7 +11,10 @@ interface Bug {
   affected: string;
   fixed?: string;
   beside: readonly string[];
-  /** The folder of a simulation specific to this bug, which contains `sim.mjs`. By default, `recovers.sim.mjs` runs `NAME.cjs`. */
+  /**
+   * The folder of a simulation specific to this bug, which contains `sim.mjs`. By default, `recovers.sim.mjs` runs
+   * `NAME.cjs`.
+   */
   simulation?: string;
 }
 

@@ -32,7 +32,10 @@ const SEARCH = [
   "worker-kill,worker-terminate,worker-clock",
 ];
 
-/** Prints each scheduler's findings and what it does not guarantee. This is the source of the table in docs/guides/scheduled-jobs.md. */
+/**
+ * Prints each scheduler's findings and what it does not guarantee. This is the source of the table in
+ * docs/guides/scheduled-jobs.md.
+ */
 export async function soakSchedulers(only: string[]): Promise<number> {
   const folder = join(RESULTS, "schedulers");
   cpSync("test/soak/programs/schedulers", folder, { recursive: true });

@@ -14,9 +14,9 @@ import { happensForReal, harness } from "./explore.ts";
 const count = (byDefault: number) => ({ type: "string", default: String(byDefault) }) as const;
 
 /**
- * Checks the built-in simulations. Every seed must find the bug in each broken version, with at most two faults, and 90% of the findings
- * must reproduce on real processes. Each correct version must pass, and give byte-identical results in two processes. A count of 0 skips
- * that part.
+ * Checks the built-in simulations. Every seed must find the bug in each broken version, with at most two faults, and
+ * 90% of the findings must reproduce on real processes. Each correct version must pass, and give byte-identical results
+ * in two processes. A count of 0 skips that part.
  */
 export async function soakShipped(args: string[]): Promise<number> {
   const options = { seeds: count(20), real: count(20), schedules: count(10_000), twice: count(1_000) };
@@ -63,11 +63,15 @@ export async function soakShipped(args: string[]): Promise<number> {
 
 const digestOf = (texts: readonly string[]) => createHash("sha256").update(texts.join()).digest("hex").slice(0, 16);
 
-/** Hashes every command, reply and output of a search's first schedules, with their times. The hash is the same on every machine. */
+/**
+ * Hashes every command, reply and output of a search's first schedules, with their times. The hash is the same on every
+ * machine.
+ */
 async function hashOfSchedules(name: string, schedules: number): Promise<string> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
-    // Stack traces are disabled, because BullMQ sends a failed job's stack to Redis, and it contains the checkout's paths.
+    // Stack traces are disabled, because BullMQ sends a failed job's stack to Redis, and it contains the checkout's
+    // paths.
     execArgv: [...SHORT_RUN_V8_FLAGS, "--stack-trace-limit=0"],
   });
   const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });

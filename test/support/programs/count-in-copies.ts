@@ -1,4 +1,5 @@
-// Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with what the calls returned.
+// Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with
+// what the calls returned.
 
 import { loadModulesPerSimulatedProcess } from "../../../harness/lock/virtual/load-copies.ts";
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";

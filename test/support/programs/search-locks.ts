@@ -1,5 +1,5 @@
-// Searches several locks for bugs as `harness explore` does, but sequentially in one process. Prints a line for each lock.
-// Usage: node search-locks.mjs SUBJECTS, where SUBJECTS is JSON.
+// Searches several locks for bugs as `harness explore` does, but sequentially in one process. Prints a line for each
+// lock. Usage: node search-locks.mjs SUBJECTS, where SUBJECTS is JSON.
 
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import { oneAtATime } from "../../../harness/simulation/process/one-at-a-time.ts";

@@ -28,7 +28,10 @@ export interface ProxiedRedis {
 type ClientOptions = Omit<RedisOptions, "replyMapping">;
 
 const hasSourceAddresses = await canBindAddresses([sourceAddress("client:1")]);
-/** Falls back to 127.0.0.1, the only loopback address on macOS. The quick tests therefore must not target a fault at one source. */
+/**
+ * Falls back to 127.0.0.1, the only loopback address on macOS. The quick tests therefore must not target a fault at one
+ * source.
+ */
 const addressOf = (source: string) => (hasSourceAddresses ? sourceAddress(source) : "127.0.0.1");
 
 /** Creates a connector that binds to the source's address, because ioredis has no option for the local address. */
@@ -178,7 +181,9 @@ export class RawClient {
   }
 }
 
-/** Returns whether the promise is still pending after `ms`, which is long enough for any undelayed operation to finish. */
+/**
+ * Returns whether the promise is still pending after `ms`, which is long enough for any undelayed operation to finish.
+ */
 export async function isPending(promise: Promise<unknown>, ms = 150): Promise<boolean> {
   const pending = Symbol("pending");
   const timer = new Promise((resolve) => setTimeout(() => resolve(pending), ms));

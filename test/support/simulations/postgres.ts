@@ -14,7 +14,8 @@ export async function startOwner() {
 }
 
 /**
- * Returns the source of a simulation. In `body`, `connect` opens a client, and `query` returns a statement's rows using a new client.
+ * Returns the source of a simulation. In `body`, `connect` opens a client, and `query` returns a statement's rows using
+ * a new client.
  * @param options the simulation's options, as source code
  */
 export const simulationWith = (options, body) => `import assert from "node:assert/strict";
@@ -27,7 +28,10 @@ export default defineSimulation(async (sim) => {
 ${body}
 }, ${options});`;
 
-/** Starts a process for the simulation `a.sim.mjs` among `files`, and returns a function that runs a schedule in that process. */
+/**
+ * Starts a process for the simulation `a.sim.mjs` among `files`, and returns a function that runs a schedule in that
+ * process.
+ */
 export async function startSimulation(files, owner, packages = []) {
   const folder = typeof files === "string" ? files : project(files, ["pg", ...packages]);
   const process = startSimulationProcess(
@@ -43,7 +47,10 @@ export async function startSimulation(files, owner, packages = []) {
   return Object.assign(run, { folder });
 }
 
-/** A program that retries a transaction until it commits, and prints each attempt's outcome and the second in which it ended. */
+/**
+ * A program that retries a transaction until it commits, and prints each attempt's outcome and the second in which it
+ * ended.
+ */
 export const PAY = {
   "a.sql": "create table payments (id serial)",
   "pay.mjs": `import pg from "pg";

@@ -49,7 +49,10 @@ ${body}
 export const IOREDIS = `import { Redis } from "ioredis";
 const redis = new Redis(process.env.REDIS_URL).on("error", () => {});`;
 
-/** A counter program. The broken version sets the expiry in a second command, and the fixed version in the same transaction. */
+/**
+ * A counter program. The broken version sets the expiry in a second command, and the fixed version in the same
+ * transaction.
+ */
 export const counter = (isFixed) => ({
   "count.mjs": `${IOREDIS}
 ${isFixed ? 'await redis.multi().incr("hits").expire("hits", 60).exec();' : 'if ((await redis.incr("hits")) === 1) await redis.expire("hits", 60);'}

@@ -1,4 +1,5 @@
-// The screen of each example's defect, from a stored result. After a change, run this with -u, and review the .txt files.
+// The screen of each example's defect, from a stored result. After a change, run this with -u, and review the .txt
+// files.
 import { readdirSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { gunzipSync } from "node:zlib";

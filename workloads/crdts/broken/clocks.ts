@@ -51,7 +51,10 @@ export const crdts = brokenCrdts(
   { "counter-overflow": { bits: "Number of bits in the logical counter, 2 by default" } },
 );
 
-/** Creates a replica class that resolves field conflicts with the deliberately faulty `choose`, and is otherwise correct. */
+/**
+ * Creates a replica class that resolves field conflicts with the deliberately faulty `choose`, and is otherwise
+ * correct.
+ */
 function fieldsBy(choose: (ours: Register, theirs: Register) => Register): DocumentReplicaClass {
   const merges = {
     ...DOCUMENT_MERGES,

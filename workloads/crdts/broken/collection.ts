@@ -21,7 +21,10 @@ export const crdts = brokenCrdts({
 
   "collects-by-age": (broken) => pureAdapter({ ...collectsByAge, ...broken }),
 
-  /** Deliberate bug: garbage-collects tombstones once the reachable regions have seen them, ignoring the unreachable ones. */
+  /**
+   * Deliberate bug: garbage-collects tombstones once the reachable regions have seen them, ignoring the unreachable
+   * ones.
+   */
   "collects-by-live-members": (broken) =>
     pureAdapter({
       ...collectedSetType,
@@ -52,7 +55,10 @@ export const crdts = brokenCrdts({
       receive: (ours, theirs, { id, regions }) => collectStable(mergeForgetting(id, ours, theirs), regions),
     }),
 
-  /** Deliberate bug: ignores only incoming states that are entirely old. A partly old state then resurrects removed elements. */
+  /**
+   * Deliberate bug: ignores only incoming states that are entirely old. A partly old state then resurrects removed
+   * elements.
+   */
   "ignores-only-old-states": (broken) =>
     pureAdapter({
       ...collectedSetType,
@@ -63,8 +69,8 @@ export const crdts = brokenCrdts({
 });
 
 /**
- * A merge that treats an add as removed only if there is a tombstone for it, as an ordinary OR-set does. If the sender has
- * garbage-collected that tombstone too early, the removal is lost.
+ * A merge that treats an add as removed only if there is a tombstone for it, as an ordinary OR-set does. If the sender
+ * has garbage-collected that tombstone too early, the removal is lost.
  */
 function mergeTrustingTombstones(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   return mergeCollectedSets(region, ours, withAdds(theirs, ours));
@@ -81,8 +87,8 @@ function collectStable(set: CollectedSet, regions: readonly string[]): Collected
 }
 
 /**
- * Copies the live adds of `other` into `set`, except those for which `set` has a tombstone. This resurrects adds whose tombstones
- * `set` has already garbage-collected.
+ * Copies the live adds of `other` into `set`, except those for which `set` has a tombstone. This resurrects adds whose
+ * tombstones `set` has already garbage-collected.
  */
 function withAdds(set: CollectedSet, other: CollectedSet): CollectedSet {
   let { elements } = set;
@@ -99,8 +105,8 @@ function withAdds(set: CollectedSet, other: CollectedSet): CollectedSet {
 interface AgeingSet {
   readonly set: CollectedSet;
   /**
-   * For each region, the sequence number of its latest operation that this replica has seen, and the time at which it first saw that
-   * operation.
+   * For each region, the sequence number of its latest operation that this replica has seen, and the time at which it
+   * first saw that operation.
    */
   readonly seenAtMs: SortedMap<{ readonly sequence: number; readonly ms: number }>;
 }

@@ -93,7 +93,10 @@ interface Slots {
 const copy = ({ p, n }: Slots): Slots => ({ p: new Map(p), n: new Map(n) });
 const sum = (slots: Map<string, number>) => [...slots.values()].reduce((total, value) => total + value, 0);
 
-/** Deliberate bug: a counter that exports its mutable state without copying it, so later updates change earlier snapshots. */
+/**
+ * Deliberate bug: a counter that exports its mutable state without copying it, so later updates change earlier
+ * snapshots.
+ */
 class SnapshotSharesLiveState implements Replica<Slots, Slots> {
   private readonly context: ReplicaContext<Slots>;
   private readonly slots: Slots;
@@ -141,7 +144,9 @@ interface PurseAndCounter {
   readonly purse: number;
 }
 
-/** Returns a region's quota of a bounded counter after all transfers, without subtracting what the region has consumed. */
+/**
+ * Returns a region's quota of a bounded counter after all transfers, without subtracting what the region has consumed.
+ */
 function received({ granted }: BoundedCounter, { id }: PureContext): number {
   return rightsOf({ granted, used: { keys: [], values: [] } }, id);
 }

@@ -81,7 +81,9 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** Deliberate bug: never resends acknowledged deltas, although a region that is restored from a backup has lost them. */
+  /**
+   * Deliberate bug: never resends acknowledged deltas, although a region that is restored from a backup has lost them.
+   */
   "acknowledged-for-ever": (broken) =>
     pureAdapter<Acknowledging, Acknowledged, VersionVector>({
       ...broken,
@@ -139,7 +141,9 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** Deliberate bug: deduplicates operations but does not apply them in causal order, so a remove can overtake its add. */
+  /**
+   * Deliberate bug: deduplicates operations but does not apply them in causal order, so a remove can overtake its add.
+   */
   "remove-before-add-dropped": (broken) =>
     pureAdapter({
       ...opSetType,
@@ -163,7 +167,9 @@ export const crdts = brokenCrdts({
       ],
     }),
 
-  /** Deliberate bug: does not save buffered operations. Each is broadcast only once, so a restart loses them for good. */
+  /**
+   * Deliberate bug: does not save buffered operations. Each is broadcast only once, so a restart loses them for good.
+   */
   "buffer-lost-at-restart": (broken) =>
     pureAdapter({
       ...opSetType,

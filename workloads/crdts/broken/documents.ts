@@ -29,7 +29,10 @@ export const crdts = brokenCrdts({
 /** The row schema, extended to require that special values such as `NaN`, `-0` and `undefined` are preserved. */
 const EVERY_VALUE = ROW_FIELDS.map((field) => (field.type === "map" ? { ...field, values: DEFAULT_VALUES } : field));
 
-/** Deliberate bug: merges counters shallowly, like `{ ...ours, ...theirs }`, so an incoming counter replaces the local one. */
+/**
+ * Deliberate bug: merges counters shallowly, like `{ ...ours, ...theirs }`, so an incoming counter replaces the local
+ * one.
+ */
 class ShallowMerge extends DocumentReplica {
   protected override merge(theirs: Document): Document {
     return mergeDocuments(this.document, theirs, {
@@ -51,7 +54,9 @@ class DropsOneSidedKeys extends DocumentReplica {
   }
 }
 
-/** Deliberate bug: compares state as JSON with keys in arrival order, so equal documents get different hashes or ETags. */
+/**
+ * Deliberate bug: compares state as JSON with keys in arrival order, so equal documents get different hashes or ETags.
+ */
 class JsonKeyOrder extends DocumentReplica {
   private readonly order: string[] = [];
 

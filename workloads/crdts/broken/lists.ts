@@ -20,8 +20,8 @@ const shownItems = ({ items, erased }: Items): Item[] =>
   items.filter(({ id }) => !erased.includes(id)).sort((a, b) => a.position - b.position || (a.id < b.id ? -1 : 1));
 
 /**
- * Deliberate bug: a list with fractional positions. Concurrent inserts at one index get the same positions, so two users' text is
- * interleaved.
+ * Deliberate bug: a list with fractional positions. Concurrent inserts at one index get the same positions, so two
+ * users' text is interleaved.
  */
 const positions: Omit<PureType<Items>, "name"> = {
   fields: [{ name: "items", type: "list" }],

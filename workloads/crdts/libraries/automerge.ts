@@ -56,8 +56,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     const time = Math.floor(this.context.clock.now() / 1000);
     const before = this.document;
     const changed = automerge.change(before, { time }, (draft) => change(automerge, draft, operation));
-    // Removing an absent element produces no Automerge change. Record an empty one, so that peers still learn the operation's causal
-    // history.
+    // Removing an absent element produces no Automerge change. Record an empty one, so that peers still learn the
+    // operation's causal history.
     this.document = changed === before ? automerge.emptyChange(before, { time }) : changed;
     this.own.push(automerge.getLastLocalChange(this.document));
     this.shown = undefined;
@@ -81,8 +81,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   }
 
   /**
-   * Exports the changes since the peer's heads. Returns undefined if any head is unknown here, because Automerge would ignore it and
-   * export too much.
+   * Exports the changes since the peer's heads. Returns undefined if any head is unknown here, because Automerge would
+   * ignore it and export too much.
    */
   private exportSince(encoding: string, since: Heads): AutomergeMessage | undefined {
     const { automerge, document } = this;
@@ -141,8 +141,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   }
 
   /**
-   * Exports through Automerge's sync protocol. That may send the whole document, including buffered changes, which is more than the
-   * other encodings contain. In that case this falls back to a plain list of changes.
+   * Exports through Automerge's sync protocol. That may send the whole document, including buffered changes, which is
+   * more than the other encodings contain. In that case this falls back to a plain list of changes.
    */
   private exportSync(since: Heads): AutomergeMessage {
     const { automerge, document } = this;
@@ -155,8 +155,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   }
 
   /**
-   * Exports the whole document. Avoids `save` while changes are buffered for missing dependencies, because the other encodings omit
-   * those.
+   * Exports the whole document. Avoids `save` while changes are buffered for missing dependencies, because the other
+   * encodings omit those.
    */
   private exportWhole(): AutomergeMessage {
     const { automerge, document } = this;
@@ -222,8 +222,8 @@ function takesEmptyKeys(automerge: Automerge): boolean {
 }
 
 /**
- * Names the sync message format of this Automerge version. Real peers negotiate a format, but here the sender simulates its peer. With
- * distinct names, a mix of old and new versions has no sync encoding in common, and skips it.
+ * Names the sync message format of this Automerge version. Real peers negotiate a format, but here the sender simulates
+ * its peer. With distinct names, a mix of old and new versions has no sync encoding in common, and skips it.
  */
 function syncEncodingOf(automerge: Automerge): string {
   const [, message] = automerge.generateSyncMessage(automerge.init(), automerge.initSyncState());
@@ -231,8 +231,8 @@ function syncEncodingOf(automerge: Automerge): string {
 }
 
 /**
- * Creates the initial document from which all replicas start. Maps and lists that replicas created separately would conflict instead
- * of merging.
+ * Creates the initial document from which all replicas start. Maps and lists that replicas created separately would
+ * conflict instead of merging.
  */
 function makeGenesis(automerge: Automerge): AutomergeSaved {
   const empty = automerge.init<Content>({ actor: GENESIS_ACTOR });
@@ -255,7 +255,10 @@ const SINCE_ENCODINGS: readonly Encoding[] = [
   { name: "sync-since", kind: "delta" },
 ];
 
-/** Returns the Automerge API in which strings are collaborative text. Before version 3, it is in the `next` or `unstable` namespace. */
+/**
+ * Returns the Automerge API in which strings are collaborative text. Before version 3, it is in the `next` or
+ * `unstable` namespace.
+ */
 function withTexts(automerge: Automerge): Automerge {
   const { next, unstable } = automerge as unknown as Partial<Record<"next" | "unstable", Automerge>>;
   return automerge.splice === undefined ? (next ?? unstable ?? automerge) : automerge;
@@ -310,8 +313,8 @@ export function createAdapter(
 const PEER_ACTOR = "e".repeat(32);
 
 /**
- * Runs Automerge's sync protocol against a peer with the heads `since`, and returns the messages that `document` sends. The peer is
- * simulated by a document that has only the changes common to both.
+ * Runs Automerge's sync protocol against a peer with the heads `since`, and returns the messages that `document` sends.
+ * The peer is simulated by a document that has only the changes common to both.
  */
 function syncMessages<Content>(automerge: Automerge, document: Doc<Content>, since: Heads): SyncMessage[] {
   const apart = { actor: PEER_ACTOR };
@@ -334,7 +337,10 @@ function syncMessages<Content>(automerge: Automerge, document: Doc<Content>, sin
   }
 }
 
-/** Whether Automerge's sync protocol sent the whole document, which it does if that is cheaper than sending the missing changes. */
+/**
+ * Whether Automerge's sync protocol sent the whole document, which it does if that is cheaper than sending the missing
+ * changes.
+ */
 function bringsWholeDocument(automerge: Automerge, messages: readonly SyncMessage[]): boolean {
   return messages.some((message) =>
     automerge.decodeSyncMessage(message).changes.some((chunk) => chunk[CHUNK_TYPE_AT] === DOCUMENT_CHUNK),

@@ -6,7 +6,10 @@ import {
   type MapField,
 } from "../../../harness/contracts/crdt-fields.ts";
 
-/** Declares a map field with a library-defined conflict policy: any of the concurrent writes may win, as long as all replicas agree. */
+/**
+ * Declares a map field with a library-defined conflict policy: any of the concurrent writes may win, as long as all
+ * replicas agree.
+ */
 export function mapField(keys: readonly string[] = DEFAULT_KEYS): MapField {
   return { name: "map", type: "map", keys, conflict: "any", values: DEFAULT_VALUES };
 }

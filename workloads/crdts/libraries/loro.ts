@@ -33,7 +33,9 @@ type LoroVersion = readonly (readonly [PeerID, number])[];
 
 interface LoroSaved {
   readonly snapshot: Uint8Array;
-  /** Updates that are buffered for missing dependencies. They are saved separately, because Loro's snapshots omit them. */
+  /**
+   * Updates that are buffered for missing dependencies. They are saved separately, because Loro's snapshots omit them.
+   */
   readonly pending: Uint8Array | undefined;
   /** For each local test operation, the value of Loro's own operation counter after it. */
   readonly ends: readonly number[];
@@ -41,7 +43,10 @@ interface LoroSaved {
 
 type Context = ReplicaContext<LoroSaved>;
 
-/** A Loro commit origin that the undo manager is told to ignore. It marks tree operations, so that they are never undone. */
+/**
+ * A Loro commit origin that the undo manager is told to ignore. It marks tree operations, so that they are never
+ * undone.
+ */
 const NOT_UNDONE = "not-undone";
 
 /** The special values to test. NaN is excluded, because Loro's JSON encodings turn it into null. */
@@ -169,8 +174,8 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
   }
 
   /**
-   * Exports a shallow snapshot: the state at the peer's version, plus the history since. Only a peer with all earlier history can rely
-   * on importing it.
+   * Exports a shallow snapshot: the state at the peer's version, plus the history since. Only a peer with all earlier
+   * history can rely on importing it.
    */
   private exportShallow(since: LoroVersion): LoroMessage {
     const own = new Map(this.version());

@@ -28,8 +28,8 @@ interface YjsSaved {
 }
 
 /**
- * A Yjs document's version: its state vector, and its delete set (`seen`). The vector alone is not enough, because it does not cover
- * deletions.
+ * A Yjs document's version: its state vector, and its delete set (`seen`). The vector alone is not enough, because it
+ * does not cover deletions.
  */
 interface YjsVersion {
   readonly vector: Uint8Array;
@@ -83,7 +83,8 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
       this.undoManager = new this.yjs.UndoManager(this.undoable, { captureTimeout: 0 });
       return NOTHING_TO_UNDO;
     }
-    // Listen only during local operations. With a listener attached, Yjs also encodes an update for every remote transaction.
+    // Listen only during local operations. With a listener attached, Yjs also encodes an update for every remote
+    // transaction.
     this.document.on("update", this.keepUpdate);
     try {
       if (!isUndo) this.change(operation);
@@ -216,8 +217,8 @@ export async function createAdapter(
       ...(yjs.diffUpdate === undefined ? [] : WITHOUT_DOCUMENT),
       ...(yjs.convertUpdateFormatV1ToV2 === undefined ? [] : CONVERTED),
     ],
-    // When updates are missing, Yjs applies what it can: an operation waits only for its client's earlier ones and for its
-    // neighbouring items.
+    // When updates are missing, Yjs applies what it can: an operation waits only for its client's earlier ones and for
+    // its neighbouring items.
     underGaps: "partial",
     exportsPending: true,
     create: (context) => new YjsReplica(yjs, context, undefined, undoesKeys),

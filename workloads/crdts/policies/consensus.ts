@@ -19,9 +19,9 @@ interface Quorum {
 }
 
 /**
- * Models consensus replication, as in Spanner and CockroachDB: all writes are totally ordered, so there are no conflicts. Paxos and
- * Raft need a round trip to a majority per write. Here the reachable regions vote instantly, and a region without a majority rejects
- * writes. Other regions see a write once a message delivers it.
+ * Models consensus replication, as in Spanner and CockroachDB: all writes are totally ordered, so there are no
+ * conflicts. Paxos and Raft need a round trip to a majority per write. Here the reachable regions vote instantly, and a
+ * region without a majority rejects writes. Other regions see a write once a message delivers it.
  * Source: L. Lamport: The Part-Time Parliament (ACM TOCS, 1998).
  */
 class ConsensusReplica implements Replica<CommittedRow, CommittedRow, number> {

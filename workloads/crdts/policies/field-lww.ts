@@ -14,8 +14,9 @@ interface FieldwiseRow {
 }
 
 /**
- * Last-writer-wins per field, by hybrid logical clock, so concurrent edits of different fields both survive. Counters and sets are
- * overwritten as whole fields, so one of two concurrent increments is lost. Cassandra stores cells this way, with wall clocks.
+ * Last-writer-wins per field, by hybrid logical clock, so concurrent edits of different fields both survive. Counters
+ * and sets are overwritten as whole fields, so one of two concurrent increments is lost. Cassandra stores cells this
+ * way, with wall clocks.
  */
 const fieldLwwType: PureType<FieldwiseRow> = {
   name: "field-lww",

@@ -3,8 +3,9 @@ import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "../types/s
 import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.ts";
 
 /**
- * A row that only one region, its home region, may write. There are no conflicts to merge: the greater version is the later one. The
- * cost is that a write from another region needs a round trip, and that nobody can write while the home region is unreachable.
+ * A row that only one region, its home region, may write. There are no conflicts to merge: the greater version is the
+ * later one. The cost is that a write from another region needs a round trip, and that nobody can write while the home
+ * region is unreachable.
  */
 interface HomeRow {
   readonly home: string;
@@ -63,7 +64,8 @@ export class NotHomeError extends Error {
 }
 
 /**
- * Returns a key's home region. An FNV-1a hash spreads the keys over the regions, and gives the same result in every region.
+ * Returns a key's home region. An FNV-1a hash spreads the keys over the regions, and gives the same result in every
+ * region.
  * @param regions a non-empty list, in the same order in every region
  */
 export function homeOfKey(key: string, regions: readonly string[]): string {

@@ -21,10 +21,10 @@ interface VersionedRow {
 }
 
 /**
- * Builds a policy that resolves concurrent writes with a user-defined handler, like BDR's `bdr.bdr_create_conflict_handler`. Each of
- * the two regions calls the handler with its own row first. Two regions converge only if the handler is commutative, and three only if
- * it is also associative. They may still converge on a wrong value, because the handler sees only the two rows, and not the operations
- * that produced them.
+ * Builds a policy that resolves concurrent writes with a user-defined handler, like BDR's
+ * `bdr.bdr_create_conflict_handler`. Each of the two regions calls the handler with its own row first. Two regions
+ * converge only if the handler is commutative, and three only if it is also associative. They may still converge on a
+ * wrong value, because the handler sees only the two rows, and not the operations that produced them.
  */
 function rowHandlerType(name: string, handler: ConflictHandler): PureType<VersionedRow, VersionedRow, VersionVector> {
   return {
@@ -47,8 +47,8 @@ function rowHandlerType(name: string, handler: ConflictHandler): PureType<Versio
 }
 
 /**
- * A commutative conflict handler, the best possible without history: it keeps all keys, the greater field, the lower counter and the
- * union of sets.
+ * A commutative conflict handler, the best possible without history: it keeps all keys, the greater field, the lower
+ * counter and the union of sets.
  */
 const carefulHandler: ConflictHandler = (local, remote) => ({
   fields: mergeMaps(local.fields, remote.fields, (a, b) => (sortKey(a) >= sortKey(b) ? a : b)),
@@ -56,7 +56,9 @@ const carefulHandler: ConflictHandler = (local, remote) => ({
   sets: mergeMaps(local.sets, remote.sets, (a, b) => [...new Set([...a, ...b])].sort()),
 });
 
-/** A conflict handler that assumes that the incoming row is newer. It is not commutative: two regions swap their values. */
+/**
+ * A conflict handler that assumes that the incoming row is newer. It is not commutative: two regions swap their values.
+ */
 const remoteFirstHandler: ConflictHandler = (local, remote) => {
   const remoteFirst = <Value>(ours: SortedMap<Value>, theirs: SortedMap<Value>) => mergeMaps(ours, theirs, (_, b) => b);
   return {
@@ -78,8 +80,8 @@ export function createAdapter({ handler = "careful" }: Readonly<Record<string, u
 }
 
 /**
- * Maps a value to a string for tie-breaking. Any total order works, if it is the same in all regions and distinguishes different
- * values.
+ * Maps a value to a string for tie-breaking. Any total order works, if it is the same in all regions and distinguishes
+ * different values.
  */
 function sortKey(value: unknown): string {
   return Object.is(value, -0) ? "number:-0" : `${typeof value}:${JSON.stringify(value) ?? ""}:${String(value)}`;

@@ -16,9 +16,9 @@ export function laterRow(a: StampedRow, b: StampedRow): StampedRow {
 }
 
 /**
- * Last-writer-wins per row: replicas send whole rows, and the greater `updatedAt` wins. If two regions edit different fields, one edit
- * is lost. A region whose clock runs ahead wins over a region that wrote later. This is the default policy of BDR and pgactive
- * (`last_update_wins`), and of DynamoDB global tables.
+ * Last-writer-wins per row: replicas send whole rows, and the greater `updatedAt` wins. If two regions edit different
+ * fields, one edit is lost. A region whose clock runs ahead wins over a region that wrote later. This is the default
+ * policy of BDR and pgactive (`last_update_wins`), and of DynamoDB global tables.
  */
 const rowLwwType: PureType<StampedRow> = {
   name: "row-lww",

@@ -35,7 +35,9 @@ export function showRow({ fields, counters, sets }: PlainRow): unknown {
   };
 }
 
-/** The schema of a row with fields, counters and sets, which the document CRDT and all database conflict policies share. */
+/**
+ * The schema of a row with fields, counters and sets, which the document CRDT and all database conflict policies share.
+ */
 export const ROW_FIELDS: readonly Field[] = [
   { name: "fields", type: "map", keys: DEFAULT_KEYS, conflict: "lww" },
   { name: "counters", type: "counter", keys: DEFAULT_KEYS },

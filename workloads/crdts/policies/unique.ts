@@ -11,11 +11,11 @@ interface Claim {
 }
 
 /**
- * Maps email addresses to their owners, to show that merging cannot enforce uniqueness. Two regions may both find an address free and
- * assign it. The merge then keeps both claims, whereas a register would silently drop one account. The fix is to assign each address
- * only in its home region.
- * Source: P. Bailis et al.: Coordination Avoidance in Database Systems (VLDB 2015), table 2: uniqueness of specific values is not
- * invariant confluent.
+ * Maps email addresses to their owners, to show that merging cannot enforce uniqueness. Two regions may both find an
+ * address free and assign it. The merge then keeps both claims, whereas a register would silently drop one account. The
+ * fix is to assign each address only in its home region.
+ * Source: P. Bailis et al.: Coordination Avoidance in Database Systems (VLDB 2015), table 2: uniqueness of specific
+ * values is not invariant confluent.
  */
 export type Directory = SortedMap<readonly Claim[]>;
 
@@ -34,7 +34,8 @@ export function emptyDirectory(): Directory {
 }
 
 /**
- * Claims an email address that is free in the local directory. Another region can concurrently assign it to someone else.
+ * Claims an email address that is free in the local directory. Another region can concurrently assign it to someone
+ * else.
  * @throws TakenError
  */
 export function claimLocally(directory: Directory, address: string, owner: string, tag: Tag): Directory {

@@ -3,14 +3,17 @@ import { type PureType, pureAdapter } from "./pure-adapter.ts";
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 
 /**
- * A counter that never goes below zero, without coordinating each write. It can count stock that must not be oversold. Each unit is
- * part of one region's quota, and only that region may consume it. Regions can transfer quota to each other. Nobody can use the units
- * of a transfer until the receiver has merged it.
- * Sources: P. O'Neil: The Escrow Transactional Method (ACM TODS, 1986); V. Balegas et al.: Extending Eventually Consistent Cloud
- * Databases for Enforcing Numeric Invariants (SRDS 2015), figure 2.
+ * A counter that never goes below zero, without coordinating each write. It can count stock that must not be oversold.
+ * Each unit is part of one region's quota, and only that region may consume it. Regions can transfer quota to each
+ * other. Nobody can use the units of a transfer until the receiver has merged it.
+ * Sources: P. O'Neil: The Escrow Transactional Method (ACM TODS, 1986); V. Balegas et al.: Extending Eventually
+ * Consistent Cloud Databases for Enforcing Numeric Invariants (SRDS 2015), figure 2.
  */
 export interface BoundedCounter {
-  /** The total units transferred, by sender and then by receiver. `granted[r][r]` holds the units that region r added itself. */
+  /**
+   * The total units transferred, by sender and then by receiver. `granted[r][r]` holds the units that region r added
+   * itself.
+   */
   readonly granted: SortedMap<SortedMap<number>>;
   /** The total number of units that each region has consumed. */
   readonly used: SortedMap<number>;
@@ -85,7 +88,8 @@ export function boundedCounterValue({ granted, used }: BoundedCounter): number {
 }
 
 /**
- * Merges two bounded counters by taking the maximum of each entry. That is correct because each entry has one writer and only grows.
+ * Merges two bounded counters by taking the maximum of each entry. That is correct because each entry has one writer
+ * and only grows.
  */
 export function mergeBoundedCounters(a: BoundedCounter, b: BoundedCounter): BoundedCounter {
   if (a === b) return a;
@@ -133,7 +137,10 @@ export const boundedCounterType: PureType<BoundedCounter> = {
   rights: (counter, _key, { id }) => rightsOf(counter, id),
 };
 
-/** Distributes a bounded counter's initial units among the regions, round-robin. Every replica starts from this same state. */
+/**
+ * Distributes a bounded counter's initial units among the regions, round-robin. Every replica starts from this same
+ * state.
+ */
 function initialStock(regions: readonly string[]): BoundedCounter {
   let counter = emptyBoundedCounter();
   for (let unit = 0; unit < INITIAL; unit += 1) {

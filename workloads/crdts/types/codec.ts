@@ -1,6 +1,6 @@
 /**
- * Serializes a CRDT state or message made of arrays and plain objects. Unlike plain JSON, it preserves undefined, NaN, -0, the
- * infinities, bigints and `__proto__` keys.
+ * Serializes a CRDT state or message made of arrays and plain objects. Unlike plain JSON, it preserves undefined, NaN,
+ * -0, the infinities, bigints and `__proto__` keys.
  */
 export function encodeState(state: unknown): string {
   return JSON.stringify(isPlain(state) ? state : escaped(state));
@@ -15,10 +15,16 @@ export function decodeState(text: string): unknown {
   return text.includes(`"${MARK}`) ? unescaped(state) : state;
 }
 
-/** The key prefix that marks an encoded non-JSON value. It is doubled in user keys that start with it, to avoid ambiguity. */
+/**
+ * The key prefix that marks an encoded non-JSON value. It is doubled in user keys that start with it, to avoid
+ * ambiguity.
+ */
 const MARK = "$";
 
-/** Whether a value survives a JSON round trip unchanged. Most CRDT states do, and checking is cheaper than making an escaped copy. */
+/**
+ * Whether a value survives a JSON round trip unchanged. Most CRDT states do, and checking is cheaper than making an
+ * escaped copy.
+ */
 function isPlain(value: unknown): boolean {
   switch (typeof value) {
     case "string":
@@ -90,7 +96,9 @@ function unescapeScalar(kind: string, text: unknown): unknown {
   throw new TypeError(`The escape ${kind} is unknown: the text was not written by encodeState.`);
 }
 
-/** Sets an own property, even one named `__proto__`, for which a plain assignment would change the prototype instead. */
+/**
+ * Sets an own property, even one named `__proto__`, for which a plain assignment would change the prototype instead.
+ */
 function define(object: Record<string, unknown>, key: string, value: unknown): void {
   if (key === "__proto__")
     Object.defineProperty(object, key, { value, enumerable: true, configurable: true, writable: true });

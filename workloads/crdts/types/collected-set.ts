@@ -30,16 +30,18 @@ interface CollectedMembership {
 }
 
 /**
- * An add-wins set that garbage-collects its tombstones. `version` counts adds and removes, and `matrix` holds the version that each
- * region is known to have reached. A tombstone and its add are dropped once every region is known to have seen the remove. The list of
- * regions must never change. Two merge rules keep a collected element from being resurrected:
+ * An add-wins set that garbage-collects its tombstones. `version` counts adds and removes, and `matrix` holds the
+ * version that each region is known to have reached. A tombstone and its add are dropped once every region is known to
+ * have seen the remove. The list of regions must never change. Two merge rules keep a collected element from being
+ * resurrected:
  *
  * - An incoming state is ignored if the receiver already knows everything in it.
- * - An incoming add counts as removed if the receiver lacks its tag, but the receiver's version covers it. The first rule alone is not
- *   enough, because an old snapshot may contain the removed add together with something new.
+ * - An incoming add counts as removed if the receiver lacks its tag, but the receiver's version covers it. The first
+ *   rule alone is not enough, because an old snapshot may contain the removed add together with something new.
  *
- * Sources: G. T. J. Wuu, A. J. Bernstein: Efficient Solutions to the Replicated Log and Dictionary Problems (PODC 1984) for the
- * matrix; A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012) for the second rule.
+ * Sources: G. T. J. Wuu, A. J. Bernstein: Efficient Solutions to the Replicated Log and Dictionary Problems (PODC 1984)
+ * for the matrix; A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012) for the second
+ * rule.
  */
 export interface CollectedSet {
   readonly elements: SortedMap<CollectedMembership>;
@@ -167,8 +169,8 @@ function mergeMembership(
 }
 
 /**
- * Merges two tombstone lists. Skips incoming tombstones that this replica has already garbage-collected: it lacks them, but its
- * version covers their remove.
+ * Merges two tombstone lists. Skips incoming tombstones that this replica has already garbage-collected: it lacks them,
+ * but its version covers their remove.
  */
 function mergeTombstones(
   ours: readonly Tombstone[],
@@ -207,8 +209,8 @@ export const collectedSetType: PureType<CollectedSet, CollectedSet, VersionVecto
   }),
   version: ({ version }) => version,
   /**
-   * Garbage-collects what all regions have seen, according to either the set's own version matrix or the versions that the test runner
-   * supplies.
+   * Garbage-collects what all regions have seen, according to either the set's own version matrix or the versions that
+   * the test runner supplies.
    */
   collect(set, { regions, versions }) {
     const heard = commonVersion(versions.map((version) => version ?? emptyVersion()));

@@ -27,10 +27,10 @@ export interface Delta<Change> {
 }
 
 /**
- * A delta-state CRDT: each operation produces a small change (a delta), and only deltas are sent. A replica accepts a delta only if it
- * has all earlier ones. Otherwise its version would cover changes that it never received, and no peer would resend them.
- * Source: P. S. Almeida, A. Shoker, C. Baquero: Delta State Replicated Data Types (JPDC 111, 2018), algorithm 2. Here version vectors
- * replace the paper's acknowledged sequence numbers.
+ * A delta-state CRDT: each operation produces a small change (a delta), and only deltas are sent. A replica accepts a
+ * delta only if it has all earlier ones. Otherwise its version would cover changes that it never received, and no peer
+ * would resend them. Source: P. S. Almeida, A. Shoker, C. Baquero: Delta State Replicated Data Types (JPDC 111, 2018),
+ * algorithm 2. Here version vectors replace the paper's acknowledged sequence numbers.
  */
 export interface DeltaState<State, Change> {
   readonly state: State;
@@ -66,7 +66,9 @@ export function applyChange<State, Change>(
   return { state: type.join(state, version, change), version: withTag(version, tag), log: [...log, delta] };
 }
 
-/** Combines everything that a peer at version `since` lacks into one delta. Returns undefined if the peer is up to date. */
+/**
+ * Combines everything that a peer at version `since` lacks into one delta. Returns undefined if the peer is up to date.
+ */
 export function deltaSince<State, Change>(
   type: DeltaType<State, Change>,
   { version, log }: DeltaState<State, Change>,
@@ -154,7 +156,10 @@ export interface ByDelta<State, Change> {
   show(state: State): unknown;
 }
 
-/** Builds a delta-state CRDT with three message encodings: what a peer lacks, the region's latest local changes, or the full state. */
+/**
+ * Builds a delta-state CRDT with three message encodings: what a peer lacks, the region's latest local changes, or the
+ * full state.
+ */
 export function byDelta<State, Change>({
   name,
   fields,
@@ -226,10 +231,10 @@ export interface SetChange {
 }
 
 /**
- * A delta-state add-wins set without tombstones. An add counts as removed if the version vector covers it, but the set does not
- * contain it. That inference holds only if no delta is missing.
- * Sources: A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012); Almeida et al. 2018, figure 4
- * (add-wins set on a causal context).
+ * A delta-state add-wins set without tombstones. An add counts as removed if the version vector covers it, but the set
+ * does not contain it. That inference holds only if no delta is missing.
+ * Sources: A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012); Almeida et al. 2018,
+ * figure 4 (add-wins set on a causal context).
  */
 export const deltaSet: DeltaType<LiveAdds, SetChange> = {
   empty: emptyMap(),
@@ -261,8 +266,8 @@ export function removeChange(live: LiveAdds, element: string): SetChange {
 }
 
 /**
- * Merges two sets' live adds. An add survives if both sides have it, or if the side that lacks it has never seen it, and so cannot
- * have removed it.
+ * Merges two sets' live adds. An add survives if both sides have it, or if the side that lacks it has never seen it,
+ * and so cannot have removed it.
  */
 function joinLive(
   ours: LiveAdds,

@@ -78,8 +78,9 @@ export const DOCUMENT_MERGES: DocumentMerges = {
 };
 
 /**
- * Merges two documents key by key, keeping the keys that only one of them has. The merge is commutative, associative and idempotent,
- * because each part's merge is. Returns `a` itself if `b` adds nothing, and `b` itself if `a` adds nothing.
+ * Merges two documents key by key, keeping the keys that only one of them has. The merge is commutative, associative
+ * and idempotent, because each part's merge is. Returns `a` itself if `b` adds nothing, and `b` itself if `a` adds
+ * nothing.
  */
 export function mergeDocuments(a: Document, b: Document, merges: DocumentMerges = DOCUMENT_MERGES): Document {
   if (a === b) return a;
@@ -120,8 +121,8 @@ function elementsOfSets({ keys, values }: Document["sets"]): Map<string, string[
 }
 
 /**
- * Converts a document to a plain object, such as `{ price: 120, stock: 7, tags: ["new", "sale"] }`. The object has no prototype, so
- * any name is allowed. On a name clash, a set overrides a counter, which overrides a field.
+ * Converts a document to a plain object, such as `{ price: 120, stock: 7, tags: ["new", "sale"] }`. The object has no
+ * prototype, so any name is allowed. On a name clash, a set overrides a counter, which overrides a field.
  */
 export function view({ fields, counters, sets }: Document): Record<string, unknown> {
   const plain: Record<string, unknown> = Object.create(null);
@@ -167,7 +168,8 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     this.context = context;
     this.maxDriftMs = maxDriftMs;
     this.document = saved === undefined ? emptyDocument() : saved.document;
-    // Use this replica's own node id, because a saved state may be loaded on another device, whose timestamps must stay distinct.
+    // Use this replica's own node id, because a saved state may be loaded on another device, whose timestamps must stay
+    // distinct.
     this.clock = saved === undefined ? initialHlc(context.id) : { ...saved.stamp, node: context.id };
     this.sequence = saved === undefined ? 0 : saved.sequence;
   }
@@ -195,7 +197,10 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     return undefined;
   }
 
-  /** Returns the visible value. Fields, counters and sets are cached separately, because most operations change only one of them. */
+  /**
+   * Returns the visible value. Fields, counters and sets are cached separately, because most operations change only one
+   * of them.
+   */
   value(): unknown {
     const { document, shown } = this;
     if (document === shown && this.shownValue !== undefined) return this.shownValue;
@@ -293,7 +298,10 @@ export function createAdapter(options: Readonly<Record<string, unknown>>): Docum
   throw new TypeError(`maxDriftMs is ${JSON.stringify(maxDriftMs)}. Give a number of milliseconds, such as 300000.`);
 }
 
-/** The conflict policy that gives each part of a row its own CRDT, as Redis Enterprise Active-Active and Riak's data types do. */
+/**
+ * The conflict policy that gives each part of a row its own CRDT, as Redis Enterprise Active-Active and Riak's data
+ * types do.
+ */
 export const crdtDocument = (): DocumentAdapter =>
   documentAdapter({
     name: "crdt-document",

@@ -13,8 +13,8 @@ export function tickHlc(last: Timestamp, wallMs: number): Timestamp {
 }
 
 /**
- * Advances a hybrid logical clock for a received timestamp. The result is greater than `last` and `remote`, and not below the wall
- * clock. The caller must first check with `driftMs` that `remote` is not too far ahead.
+ * Advances a hybrid logical clock for a received timestamp. The result is greater than `last` and `remote`, and not
+ * below the wall clock. The caller must first check with `driftMs` that `remote` is not too far ahead.
  * Source: Kulkarni et al. 2014, figure 5, "receive event of message m".
  */
 export function joinHlc(last: Timestamp, remote: Timestamp, wallMs: number): Timestamp {
@@ -53,7 +53,10 @@ export class ClockDriftError extends Error {
 }
 
 interface HybridLogicalClockOptions {
-  /** The id of the region that owns this clock. It must be unique, and a region that has lost its state must not reuse it. */
+  /**
+   * The id of the region that owns this clock. It must be unique, and a region that has lost its state must not reuse
+   * it.
+   */
   node: string;
   clock: Clock;
   /** How far a remote timestamp may be ahead of the local wall clock. Defaults to 60,000 ms. */

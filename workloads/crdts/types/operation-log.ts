@@ -28,11 +28,11 @@ export interface LoggedOperation<Payload> {
 }
 
 /**
- * An operation-based CRDT, which sends operations instead of states. Each operation is applied once, after its causal dependencies. An
- * operation that arrives too early is buffered, and a duplicate is recognized by its tag. A replica also saves its buffered
- * operations, because no peer resends them.
- * Sources: Shapiro et al. 2011 (RR-7506), 2.3 (op-based CRDTs and their need for causal, exactly-once delivery); K. Birman, A.
- * Schiper, P. Stephenson: Lightweight Causal and Atomic Group Multicast (ACM TOCS, 1991) for the buffer.
+ * An operation-based CRDT, which sends operations instead of states. Each operation is applied once, after its causal
+ * dependencies. An operation that arrives too early is buffered, and a duplicate is recognized by its tag. A replica
+ * also saves its buffered operations, because no peer resends them.
+ * Sources: Shapiro et al. 2011 (RR-7506), 2.3 (op-based CRDTs and their need for causal, exactly-once delivery); K.
+ * Birman, A. Schiper, P. Stephenson: Lightweight Causal and Atomic Group Multicast (ACM TOCS, 1991) for the buffer.
  */
 export interface OperationState<State, Payload> {
   readonly state: State;
@@ -153,8 +153,8 @@ export interface ByOperation<State, Payload> {
 }
 
 /**
- * Builds an operation-based CRDT with three message encodings: the region's local operations, those that a peer lacks, or the full
- * log.
+ * Builds an operation-based CRDT with three message encodings: the region's local operations, those that a peer lacks,
+ * or the full log.
  */
 export function byOperation<State, Payload>({
   name,
@@ -190,7 +190,10 @@ export function byOperation<State, Payload>({
   };
 }
 
-/** Records that a counter reset cancelled a region's first `sequence` operations. `total` is the sum of their increments. */
+/**
+ * Records that a counter reset cancelled a region's first `sequence` operations. `total` is the sum of their
+ * increments.
+ */
 interface TakenBack {
   readonly sequence: number;
   readonly total: number;
@@ -255,7 +258,10 @@ export const opCounterType = byOperation<OpCounter, CounterOperation>({
   show: (counter) => ({ count: opCounterValue(counter) }),
 });
 
-/** An operation-based add-wins set. It maps each element to the tags of its live adds, where an add's tag is that of its operation. */
+/**
+ * An operation-based add-wins set. It maps each element to the tags of its live adds, where an add's tag is that of its
+ * operation.
+ */
 export type OpSet = SortedMap<Tags>;
 
 export type SetOperation =
@@ -272,8 +278,8 @@ export function removeOperation(set: OpSet, element: string): SetOperation {
 }
 
 /**
- * Applies an add or a remove. No tombstones are needed, because causal delivery ensures that a remove follows the adds that it
- * cancels.
+ * Applies an add or a remove. No tombstones are needed, because causal delivery ensures that a remove follows the adds
+ * that it cancels.
  */
 export const setEffect: Effect<OpSet, SetOperation> = (set, operation, tag) => {
   const adds = mapGet(set, operation.element) ?? NO_TAGS;

@@ -4,7 +4,9 @@ import { NO_TAGS, type Tag, type Tags, unionTags, withoutTags } from "./version-
 
 /** One element's state in an observed-remove set: the tags of its live and removed adds. */
 export interface Membership {
-  /** The tags of the element's adds that have not been removed. The element is in the set while at least one remains. */
+  /**
+   * The tags of the element's adds that have not been removed. The element is in the set while at least one remains.
+   */
   readonly live: Tags;
   /** Tombstones: the tags of the element's removed adds. They keep an old message from resurrecting those adds. */
   readonly removed: Tags;
@@ -64,7 +66,10 @@ function mergeMemberships(a: Membership, b: Membership): Membership {
   return { live, removed };
 }
 
-/** Whether two tag lists are equal. `unionTags` returns `a` itself if `b` is a subset, and a subset of the same length is equal. */
+/**
+ * Whether two tag lists are equal. `unionTags` returns `a` itself if `b` is a subset, and a subset of the same length
+ * is equal.
+ */
 function sameTags(a: Tags, b: Tags): boolean {
   return a === b || (a.length === b.length && unionTags(a, b) === a);
 }

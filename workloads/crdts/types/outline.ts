@@ -21,7 +21,10 @@ interface Place {
   readonly item: unknown;
 }
 
-/** The CRDT's state: all operations, sorted by counter and then region. All replicas agree on this order, and it respects causality. */
+/**
+ * The CRDT's state: all operations, sorted by counter and then region. All replicas agree on this order, and it
+ * respects causality.
+ */
 export interface Outline {
   readonly log: readonly Entry[];
 }
@@ -92,7 +95,10 @@ function showNotes(outline: Outline): Map<string, unknown> {
   return notes;
 }
 
-/** Builds the folder tree by replaying its moves in log order. All replicas skip the same moves: those that would form a cycle. */
+/**
+ * Builds the folder tree by replaying its moves in log order. All replicas skip the same moves: those that would form a
+ * cycle.
+ */
 function showFolders(outline: Outline, { mayHaveParent }: OutlineRules): [string, string][] {
   const parents = new Map<string, string>();
   for (const { kind, value, below } of inForce(outline, "folders")) {

@@ -2,9 +2,9 @@ import { type PureType, pureAdapter } from "./pure-adapter.ts";
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 
 /**
- * A counter that every region may increment and decrement. Each region writes only its own entries, which are sums that only grow. The
- * greater of two entries is therefore the later one, and a duplicate message counts once. The counter can go below zero: if two
- * regions both sell the last item, it ends at -1. `bounded-counter.ts` prevents that.
+ * A counter that every region may increment and decrement. Each region writes only its own entries, which are sums that
+ * only grow. The greater of two entries is therefore the later one, and a duplicate message counts once. The counter
+ * can go below zero: if two regions both sell the last item, it ends at -1. `bounded-counter.ts` prevents that.
  * Source: Shapiro et al. 2011 (RR-7506), 3.1.3.
  */
 export interface PnCounter {

@@ -14,8 +14,9 @@ import type { Field, Operation } from "../../../harness/contracts/crdt-fields.ts
 import { decodeState, encodeState } from "./codec.ts";
 
 /**
- * A CRDT defined by pure functions from one immutable state to the next. `pureAdapter` turns it into an adapter with replicas. A
- * function refuses an operation by returning an error code instead of a state. Deliberately broken variants replace one function.
+ * A CRDT defined by pure functions from one immutable state to the next. `pureAdapter` turns it into an adapter with
+ * replicas. A function refuses an operation by returning an error code instead of a state. Deliberately broken variants
+ * replace one function.
  */
 export interface PureType<State extends object, Message = State, Version = unknown> {
   name: string;
@@ -35,8 +36,8 @@ export interface PureType<State extends object, Message = State, Version = unkno
   receive(state: State, message: Message, context: PureContext): State | string;
   show(state: State, context: PureContext): unknown;
   /**
-   * The part of the state that is compared when checking that merges are commutative, associative and idempotent. Defaults to all of
-   * it.
+   * The part of the state that is compared when checking that merges are commutative, associative and idempotent.
+   * Defaults to all of it.
    */
   essence?(state: State): unknown;
   /** The part of the state that is saved. Default: the whole state. */

@@ -1,7 +1,7 @@
 /**
- * An immutable map from strings to values, sorted by key (UTF-16 code unit), from which the CRDTs' states are built. Sorting lets a
- * merge run in one pass, and gives equal maps equal arrays. `__proto__`, `constructor`, "" and "1" are ordinary keys. Each write
- * copies the map, so it suits only a few keys, as in one row or one counter.
+ * An immutable map from strings to values, sorted by key (UTF-16 code unit), from which the CRDTs' states are built.
+ * Sorting lets a merge run in one pass, and gives equal maps equal arrays. `__proto__`, `constructor`, "" and "1" are
+ * ordinary keys. Each write copies the map, so it suits only a few keys, as in one row or one counter.
  */
 export interface SortedMap<Value> {
   readonly keys: readonly string[];
@@ -63,8 +63,8 @@ export function mapEntries<Value>(map: SortedMap<Value>): [string, Value][] {
 }
 
 /**
- * Merges two maps, calling `merge` for keys that both have. If the result equals `a`, or else `b`, that object itself is returned, so
- * that callers can detect "no change" by comparing references.
+ * Merges two maps, calling `merge` for keys that both have. If the result equals `a`, or else `b`, that object itself
+ * is returned, so that callers can detect "no change" by comparing references.
  */
 export function mergeMaps<Value>(
   a: SortedMap<Value>,

@@ -41,7 +41,10 @@ export function dominates(a: VersionVector, b: VersionVector): boolean {
   return true;
 }
 
-/** Returns the version vector of the operations that all given vectors include. For an empty list, that is the empty vector. */
+/**
+ * Returns the version vector of the operations that all given vectors include. For an empty list, that is the empty
+ * vector.
+ */
 export function commonVersion(versions: readonly VersionVector[]): VersionVector {
   const [first, ...rest] = versions;
   if (first === undefined) return emptyVersion();
@@ -55,8 +58,9 @@ export function commonVersion(versions: readonly VersionVector[]): VersionVector
 }
 
 /**
- * The unique id of one operation, also called a dot: its region, and its sequence number within that region. It stays unique only if
- * the region remembers its last sequence number after a restart. A region that has lost that number must rejoin under a new id.
+ * The unique id of one operation, also called a dot: its region, and its sequence number within that region. It stays
+ * unique only if the region remembers its last sequence number after a restart. A region that has lost that number must
+ * rejoin under a new id.
  */
 export interface Tag {
   readonly region: string;

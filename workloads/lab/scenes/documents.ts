@@ -33,7 +33,9 @@ export interface Mug {
   readonly sequence: number;
 }
 
-/** The clock drift limit in the lesson's scenes. It is large enough for the Cairo region, whose clock is 120 s behind. */
+/**
+ * The clock drift limit in the lesson's scenes. It is large enough for the Cairo region, whose clock is 120 s behind.
+ */
 export const LAB_GUARD_MS = 300_000;
 
 type At = RegionStage<Mug>;
@@ -80,7 +82,10 @@ export function receive({ state, wallMs }: At, sent: Mug): Mug {
   };
 }
 
-/** Builds the initial state: Frankfurt creates the product at wall time 200,000 ms, and Cairo receives it at its own 80,000 ms. */
+/**
+ * Builds the initial state: Frankfurt creates the product at wall time 200,000 ms, and Cairo receives it at its own
+ * 80,000 ms.
+ */
 function newMugs(): Record<LabRegion, Mug> {
   let fra: Mug = { document: emptyDocument(), clock: initialHlc("fra"), sequence: 0 };
   for (const change of [setPrice(100), changeStock(10), addTag("new")]) fra = change({ state: fra, wallMs: 200_000 });

@@ -111,7 +111,9 @@ interface Made {
   close: () => void;
 }
 
-/** The shared adapter for ioredis-lock and redislock. Both wrap server and connection errors, and keep only the message. */
+/**
+ * The shared adapter for ioredis-lock and redislock. Both wrap server and connection errors, and keep only the message.
+ */
 function createLockObjects({ context, name, capabilities, makeLock, close }: Made): Lock {
   const retries = readRetries(name, context);
   const { db } = onlyNode(context, name);

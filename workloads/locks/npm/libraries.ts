@@ -37,8 +37,8 @@ export interface NodeTape {
 }
 
 /**
- * Classifies a failed extend or release: `unknown` if any node had an error, because the call may have taken effect, and otherwise
- * `not-owner`.
+ * Classifies a failed extend or release: `unknown` if any node had an error, because the call may have taken effect,
+ * and otherwise `not-owner`.
  */
 export function failureOf(
   tape: NodeTape,
@@ -55,14 +55,15 @@ export interface NodeLog {
 }
 
 /**
- * Collects the current lock operation's Redis calls. All locks share one `AsyncLocalStorage`, because each instance slows every
- * promise.
+ * Collects the current lock operation's Redis calls. All locks share one `AsyncLocalStorage`, because each instance
+ * slows every promise.
  */
 const current = new AsyncLocalStorage<NodeCall[]>();
 
 /**
- * Creates a log of each Redis node's replies to a lock library. Many libraries hide these replies: they report "no quorum" without a
- * reason, or do not say whether a release deleted the key. Async context attributes each Redis call to its lock operation.
+ * Creates a log of each Redis node's replies to a lock library. Many libraries hide these replies: they report "no
+ * quorum" without a reason, or do not say whether a release deleted the key. Async context attributes each Redis call
+ * to its lock operation.
  */
 export function createNodeLog(): NodeLog {
   return {
@@ -135,8 +136,8 @@ export function connectIoredisNodes(context: LockContext, lock: string): Ioredis
 }
 
 /**
- * Classifies an unsuccessful acquire by its nodes' errors. `indeterminate`: a majority did not answer, and may have set the key.
- * `failed`: too many nodes had errors to reach a majority. `refused`: anything else.
+ * Classifies an unsuccessful acquire by its nodes' errors. `indeterminate`: a majority did not answer, and may have set
+ * the key. `failed`: too many nodes had errors to reach a majority. `refused`: anything else.
  */
 export function notGranted(
   error: unknown,
@@ -186,12 +187,14 @@ export const nodeRedisOptions = ({
   password,
 });
 
-/** How long `createLock` waits for a Redis server to connect. After that, the client keeps retrying in the background. */
+/**
+ * How long `createLock` waits for a Redis server to connect. After that, the client keeps retrying in the background.
+ */
 const CONNECT_LIMIT_MS = 2_000;
 
 /**
- * Connects a node-redis 5 client with default settings. Its command timeout applies only until a command is written, so it waits
- * forever for an unresponsive server.
+ * Connects a node-redis 5 client with default settings. Its command timeout applies only until a command is written, so
+ * it waits forever for an unresponsive server.
  */
 export async function connectNodeRedis(node: LockNode, { commandTimeoutMs }: LockContext): Promise<NodeRedisClient> {
   const { createClient } = loadPackage<NodeRedis>(npmPackages.nodeRedis5);
@@ -222,8 +225,8 @@ export function createRoutine(): { routine: Promise<void>; end: RoutineHold["end
 }
 
 /**
- * Releases a callback-style lock by finishing its callback, with the job's error if any. A library that rethrows that error has still
- * released successfully.
+ * Releases a callback-style lock by finishing its callback, with the job's error if any. A library that rethrows that
+ * error has still released successfully.
  * @throws any other error from the library
  */
 export async function endRoutine({ end, ended }: RoutineHold, thrown?: unknown): Promise<void> {
@@ -250,7 +253,9 @@ export async function endAll(holds: ReadonlyMap<string, RoutineHold>): Promise<v
 
 export type Grant = Extract<AcquireOutcome, { outcome: "granted" }>;
 
-/** A library whose `using` runs a routine, renews the lock meanwhile, and aborts the routine's signal when that fails. */
+/**
+ * A library whose `using` runs a routine, renews the lock meanwhile, and aborts the routine's signal when that fails.
+ */
 interface UsingLibrary<Handle, Locker> extends Pick<Lock, "capabilities" | "redisKeys" | "close"> {
   tape(): NodeTape;
   /** Returns the library's lock object for a key, on which `acquire` and `using` are called. */
@@ -280,7 +285,8 @@ export function usingLock<Handle, Locker extends { acquire(...args: never[]): Pr
     acquire(key, ttlMs) {
       const locker = library.lockFor(key, ttlMs);
       const tape = library.tape();
-      // The library's `using` does not pass the lock's token to its callback, so capture it from the `acquire` that `using` calls.
+      // The library's `using` does not pass the lock's token to its callback, so capture it from the `acquire` that
+      // `using` calls.
       let handle: Handle | undefined;
       const observed = Object.assign(Object.create(locker) as Locker, {
         acquire: async (...args: never[]) => {

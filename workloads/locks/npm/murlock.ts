@@ -43,8 +43,8 @@ const CONNECT_LIMIT_MS = 2_000;
 const CLOSE_LIMIT_MS = 1_000;
 
 /**
- * The adapter for murlock 4.4.0. It constructs and initializes the service as NestJS would, without an application, and holds locks
- * through `runWithLock`. murlock uses its own node-redis 4 client, which has no command timeout.
+ * The adapter for murlock 4.4.0. It constructs and initializes the service as NestJS would, without an application, and
+ * holds locks through `runWithLock`. murlock uses its own node-redis 4 client, which has no command timeout.
  */
 const murlock: LockModule = {
   capabilities,

@@ -82,9 +82,9 @@ function redisKitLock(
 }
 
 /**
- * The adapter for @redis-kit/lock 0.1.0-3, a Redlock on node-redis clients. The library hides its nodes' errors, so the adapter
- * records them on the Redis clients. If an automatic renewal fails, the library stops renewing and prints a warning, but does not tell
- * the holder.
+ * The adapter for @redis-kit/lock 0.1.0-3, a Redlock on node-redis clients. The library hides its nodes' errors, so the
+ * adapter records them on the Redis clients. If an automatic renewal fails, the library stops renewing and prints a
+ * warning, but does not tell the holder.
  */
 async function createRedisKitLock(
   context: LockContext,

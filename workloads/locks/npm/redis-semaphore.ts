@@ -55,8 +55,8 @@ const redisSemaphore: LockModule = {
 };
 
 /**
- * The adapter for `RedlockMutex` of redis-semaphore 5.8.0, on independent nodes. The library counts a failed node as a refusal, waits
- * for every node, and ignores how long reaching a majority took.
+ * The adapter for `RedlockMutex` of redis-semaphore 5.8.0, on independent nodes. The library counts a failed node as a
+ * refusal, waits for every node, and ignores how long reaching a majority took.
  */
 const redisSemaphoreRedlock: LockModule = {
   capabilities: redlockCapabilities,
@@ -90,9 +90,9 @@ interface Made {
 }
 
 /**
- * The shared adapter for redis-semaphore's mutexes. The library renews every 0.8 x TTL, and reports a lock that a renewal finds lost.
- * It waits its `retryInterval` of 10 ms even after the last attempt. Its release returns no result, so the adapter infers one from the
- * nodes' replies.
+ * The shared adapter for redis-semaphore's mutexes. The library renews every 0.8 x TTL, and reports a lock that a
+ * renewal finds lost. It waits its `retryInterval` of 10 ms even after the last attempt. Its release returns no result,
+ * so the adapter infers one from the nodes' replies.
  */
 function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }: Made): Lock {
   const attempts = readRetries(name, context, Number.POSITIVE_INFINITY) + 1;

@@ -18,8 +18,9 @@ type Redlock4 = new (
 const changedDefaults: readonly ChangedDefault[] = [singleAttemptSetting("retryCount", RETRY_COUNT, 0)];
 
 /**
- * The adapter for redlock 4.2.0. `retryCount` must be set for the whole instance, because the library ignores a per-call value of 0.
- * The library waits for every node, so an unresponsive node blocks each operation until its Redis client gives up.
+ * The adapter for redlock 4.2.0. `retryCount` must be set for the whole instance, because the library ignores a
+ * per-call value of 0. The library waits for every node, so an unresponsive node blocks each operation until its Redis
+ * client gives up.
  */
 const redlock4: LockModule = {
   capabilities: manualCapabilities,

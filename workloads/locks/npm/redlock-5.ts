@@ -47,7 +47,8 @@ type Redlock5Settings = Partial<Settings>;
 type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings) => Redlock5;
 
 /**
- * By default, redlock 5 renews a lock this long before it expires. The TTL must exceed that threshold by `ROOM_ABOVE_THRESHOLD_MS`.
+ * By default, redlock 5 renews a lock this long before it expires. The TTL must exceed that threshold by
+ * `ROOM_ABOVE_THRESHOLD_MS`.
  */
 const EXTENSION_THRESHOLD_MS = 500;
 const ROOM_ABOVE_THRESHOLD_MS = 100;
@@ -87,8 +88,8 @@ export default {
   "redlock-5-using": using("redlock-5-using", npmPackages.redlock5, makeRedlock5),
   "sesamecare-redlock": manual("sesamecare-redlock", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
   /**
-   * Unlike redlock 5, @sesamecare-oss/redlock applies the acquire's retry settings to renewals too. So each renewal makes one attempt,
-   * and is repeated while the lease lasts.
+   * Unlike redlock 5, @sesamecare-oss/redlock applies the acquire's retry settings to renewals too. So each renewal
+   * makes one attempt, and is repeated while the lease lasts.
    */
   "sesamecare-redlock-using": using("sesamecare-redlock-using", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
 };
@@ -129,7 +130,10 @@ function createManual({ context, name, make }: Made): Lock {
   return manualRedlock(nodes, make(nodes.clients), { retryCount }, refusal);
 }
 
-/** Adapts redlock 5's manual API: acquire, extend and release. The redlock 4 adapter reuses this by renaming its methods. */
+/**
+ * Adapts redlock 5's manual API: acquire, extend and release. The redlock 4 adapter reuses this by renaming its
+ * methods.
+ */
 export function manualRedlock(
   nodes: IoredisNodes,
   redlock: Omit<Redlock5, "using">,
@@ -213,8 +217,8 @@ function threshold(ttlMs: number): Redlock5Settings {
 }
 
 /**
- * Classifies an error from redlock's acquire. An `ExecutionError` means that the nodes reached no quorum. Any other error is a misuse
- * of the API, thrown before any node was contacted.
+ * Classifies an error from redlock's acquire. An `ExecutionError` means that the nodes reached no quorum. Any other
+ * error is a misuse of the API, thrown before any node was contacted.
  */
 function refusal(error: unknown, { clients }: IoredisNodes, tape: NodeTape): AcquireOutcome {
   if (!(error instanceof Error) || error.name !== "ExecutionError") return { outcome: "failed", error };

@@ -36,7 +36,9 @@ function universalCapabilities({ quorum, using }: Shape): LockCapabilities {
 }
 
 interface Shape {
-  /** True: `createRedlock` on independent nodes. False: `createLock` on one server, with the library's circuit breaker. */
+  /**
+   * True: `createRedlock` on independent nodes. False: `createLock` on one server, with the library's circuit breaker.
+   */
   quorum: boolean;
   /** True: `using()`, renewed by the library. False: the holder calls acquire, extend and release. */
   using: boolean;
@@ -60,7 +62,10 @@ function universal(name: string, shape: Shape): LockModule {
   };
 }
 
-/** The size of the cache of lock objects, which are reused because each has its own circuit breaker. The oldest are evicted first. */
+/**
+ * The size of the cache of lock objects, which are reused because each has its own circuit breaker. The oldest are
+ * evicted first.
+ */
 const KEPT_LOCKS = 1_000;
 
 interface Opened {
@@ -168,8 +173,8 @@ function createUniversal(context: LockContext, name: string, shape: Shape): Lock
 }
 
 /**
- * Adapts redlock-universal's `using()`, which renews automatically and aborts a signal if that fails. Its release returns no result,
- * so the adapter infers one from the nodes' replies.
+ * Adapts redlock-universal's `using()`, which renews automatically and aborts a signal if that fails. Its release
+ * returns no result, so the adapter infers one from the nodes' replies.
  */
 function createUniversalUsing(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);

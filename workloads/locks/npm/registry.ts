@@ -1,6 +1,8 @@
 import type { LockRegistryEntry, NeededPackage } from "../../../harness/contracts/module-ref.ts";
 
-/** The libraries under test, and the clients that only they need, each at the version that its adapter was written for. */
+/**
+ * The libraries under test, and the clients that only they need, each at the version that its adapter was written for.
+ */
 export const npmPackages = {
   redlock4: { name: "redlock", version: "4.2.0", alias: "redlock4" },
   redlock5: { name: "redlock", version: "5.0.0-beta.2", alias: "redlock5" },

@@ -63,8 +63,8 @@ const simpleRedisMutex: LockModule = {
         const tape = log.tape();
         try {
           if (context.mayWait) {
-            // A waiting `lock` sends its SET from a pub/sub handler, where the owner token cannot be recorded. Use the unique fencing
-            // token instead.
+            // A waiting `lock` sends its SET from a pub/sub handler, where the owner token cannot be recorded. Use the
+            // unique fencing token instead.
             const release = await lock(client, nameOf(key), { timeout: ttlMs });
             const token = String(release.fencingToken);
             holds.set(token, release);

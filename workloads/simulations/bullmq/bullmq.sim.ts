@@ -26,7 +26,8 @@ const simulation = (VERSION: string) =>
     await sim.run("8s");
     await sim.settle("20s");
     assert.ok(sent.includes("welcome"), "the welcome mail was never sent");
-    // Check that the digest job is still scheduled. Counting digests would not work: a worker with a fast clock may send them early.
+    // Check that the digest job is still scheduled. Counting digests would not work: a worker with a fast clock may
+    // send them early.
     const { next = 0 } = (await queue.getJobScheduler("digest")) ?? {};
     assert.ok(next > Date.now() - 1_000, "the scheduler has stopped");
   });

@@ -8,7 +8,10 @@ async function send(id: string, headers: Record<string, string>): Promise<void> 
   if (!response.ok) throw new Error(`the provider answered ${response.status}`);
 }
 
-/** The broken version: if the worker dies or stalls between sending and recording the mail, BullMQ's retry sends it again. */
+/**
+ * The broken version: if the worker dies or stalls between sending and recording the mail, BullMQ's retry sends it
+ * again.
+ */
 async function sendUnlessNoted({ id = "" }: Job): Promise<void> {
   if (await redis.sismember("sent", id)) return;
   await send(id, {});

@@ -11,7 +11,10 @@ const isBroken = process.env.VERSION === "broken";
 const FILL = `-- fill if the lease stands
 if redis.call("GET", KEYS[1]) == ARGV[1] then redis.call("SET", KEYS[1], ARGV[2], "EX", 60) end`;
 
-/** Fills the cache only if this reader's lease is intact. Invalidation deletes the lease, so a stale price is never cached. */
+/**
+ * Fills the cache only if this reader's lease is intact. Invalidation deletes the lease, so a stale price is never
+ * cached.
+ */
 async function read(): Promise<string> {
   const cached = await redis.get("price");
   if (cached !== null && !cached.startsWith("lease")) return cached;

@@ -5,7 +5,10 @@ import { Redis } from "ioredis";
 const redis = new Redis(process.env.REDIS_URL!).on("error", () => {});
 const database = async (method: string) => (await fetch("http://database/price", { method })).text();
 
-/** The broken version: an update and its invalidation can happen between the read and the SET, which then caches a stale price. */
+/**
+ * The broken version: an update and its invalidation can happen between the read and the SET, which then caches a stale
+ * price.
+ */
 async function fillBlindly(): Promise<string> {
   const price = await database("GET");
   await redis.set("price", price, "EX", 60);
@@ -15,7 +18,10 @@ async function fillBlindly(): Promise<string> {
 const FILL = `-- fill if the lease stands
 if redis.call("GET", KEYS[1]) == ARGV[1] then redis.call("SET", KEYS[1], ARGV[2], "EX", 60) end`;
 
-/** Fills the cache only if this reader's lease is intact. Invalidation deletes the lease, so a stale price is never cached. */
+/**
+ * Fills the cache only if this reader's lease is intact. Invalidation deletes the lease, so a stale price is never
+ * cached.
+ */
 async function fillWithLease(): Promise<string> {
   const lease = `lease ${randomUUID()}`;
   await redis.set("price", lease, "PX", 1_000, "NX");

@@ -19,8 +19,8 @@ if redis.call("GET", "leader") ~= ARGV[1] then return 0 end
 return redis.call("RPUSH", "log", ARGV[1])`;
 
 /**
- * Appends to the shared log, and returns the entry's position, or 0 if this node is no longer the leader. The broken version does not
- * check, so its lease can expire between the renewal and the write.
+ * Appends to the shared log, and returns the entry's position, or 0 if this node is no longer the leader. The broken
+ * version does not check, so its lease can expire between the renewal and the write.
  */
 const append = async (term: number) =>
   process.env.VERSION === "broken" ? await redis.rpush("log", term) : Number(await redis.eval(APPEND, 0, term));

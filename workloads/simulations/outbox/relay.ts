@@ -6,7 +6,10 @@ const redis = new Redis(process.env.REDIS_URL!).on("error", () => {});
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 pool.on("error", () => {}).on("connect", (client) => client.on("error", () => {}));
 
-/** The broken version: ids are assigned at INSERT but become visible at COMMIT, so the cursor can skip a lower id that commits late. */
+/**
+ * The broken version: ids are assigned at INSERT but become visible at COMMIT, so the cursor can skip a lower id that
+ * commits late.
+ */
 async function publishAfterCursor(db: pg.PoolClient): Promise<void> {
   const cursor = Number(await redis.get("cursor"));
   const { rows } = await db.query("select id, order_id from outbox where id > $1 order by id", [cursor]);

@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { Redis } from "ioredis";
 
-// A grow-only counter with one slot per process. A restarted replica uses a new slot, because it has forgotten its earlier count.
+// A grow-only counter with one slot per process. A restarted replica uses a new slot, because it has forgotten its
+// earlier count.
 const slots: Record<string, number> = {};
 const own = randomUUID().slice(0, 4) + process.env.HOSTNAME;
 

@@ -17,8 +17,8 @@ async function signUp(name: string): Promise<void> {
   } finally {
     await db.end();
   }
-  // The fix: enqueue after the COMMIT. If that fails, the client gets an error and can retry. To guarantee a job for every COMMIT, see
-  // the simulation `outbox`.
+  // The fix: enqueue after the COMMIT. If that fails, the client gets an error and can retry. To guarantee a job for
+  // every COMMIT, see the simulation `outbox`.
   if (!isBroken) await redis.rpush("welcome", name);
 }
 

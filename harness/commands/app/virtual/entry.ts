@@ -42,8 +42,8 @@ export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
 };
 
 /**
- * Defines the simulation of a service from its stored options. It does not validate the `{effects}` placeholder: new runs have
- * already done so, and old counterexamples with an empty one must still replay.
+ * Defines the simulation of a service from its stored options. It does not validate the `{effects}` placeholder: new
+ * runs have already done so, and old counterexamples with an empty one must still replay.
  */
 export const defineApp: AppDriver["defineApp"] = ({ postgres, network: _, ...options }, place) => ({
   simulate: (sim) => runTrialOf(sim, options, place),

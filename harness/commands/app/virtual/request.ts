@@ -27,7 +27,8 @@ export async function makeVirtualAppRequest(app: ValidatedAppCommand): Promise<S
   const { mode, options, command, plan } = app;
   const request = await makeAppFaultSearchRequest(app);
   const hasFaults = options.values.faults.join() !== "none";
-  // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
+  // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a
+  // month.
   const unplayed = hasFaults ? "year" : "month";
   if (mode.work === "jobs") {
     const leftOut = [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listUnseen(app)];

@@ -11,8 +11,8 @@ interface EventLoop {
 /**
  * Busy-polls the event loop for 60 us after the proxy forwards data, to keep its added latency low.
  *
- * Redis answers within 20 to 40 us, and the next request often follows as quickly. Waking a sleeping process takes about as long,
- * which would double the delay. Polling costs CPU time, so it is skipped:
+ * Redis answers within 20 to 40 us, and the next request often follows as quickly. Waking a sleeping process takes
+ * about as long, which would double the delay. Polling costs CPU time, so it is skipped:
  * - for a direction (requests or replies) in which the last eight polls received nothing;
  * - after many chunks in one iteration, because a short sleep then batches them better;
  * - after a slow iteration, which suggests that other processes need the CPU.
@@ -25,7 +25,10 @@ export class BusyPoll {
   private isTurning = false;
   private piecesInTurn = 0;
   private lastDirection: Direction = "requests";
-  /** How useful busy-polling has been after data in each direction. It rises when more data arrived during a poll, and falls otherwise. */
+  /**
+   * How useful busy-polling has been after data in each direction. It rises when more data arrived during a poll, and
+   * falls otherwise.
+   */
   private readonly score: Record<Direction, number> = { requests: bestScore, replies: bestScore };
   private readonly skipped: Record<Direction, number> = { requests: 0, replies: 0 };
   private readonly loop: EventLoop;
@@ -77,14 +80,18 @@ export class BusyPoll {
       return;
     }
     this.isTurning = false;
-    // Lower the score of a poll that timed out without data. A deadline of 0 means that `passed` cancelled the poll instead.
+    // Lower the score of a poll that timed out without data. A deadline of 0 means that `passed` cancelled the poll
+    // instead.
     if (this.turnsUntilMs > 0) this.score[this.lastDirection] = Math.max(0, this.score[this.lastDirection] - 1);
   }
 }
 
 const pollMs = 0.06;
 const bestScore = 8;
-/** Even where busy-polling has stopped paying off, it is retried once per this many chunks, in case the traffic has changed. */
+/**
+ * Even where busy-polling has stopped paying off, it is retried once per this many chunks, in case the traffic has
+ * changed.
+ */
 const retryEvery = 16;
 const longTurnMs = 0.5;
 const sleepAfterLongTurnMs = 100;

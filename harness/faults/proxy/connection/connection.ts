@@ -19,8 +19,8 @@ export interface SharedState {
   /** Called when the Redis command that a fault's trigger is watching for has been executed. */
   onWatchedCommand(watchId: string): void;
   /**
-   * Called when the proxy has opened an upstream connection for the client `source`. `address` is the peer address that the server
-   * sees.
+   * Called when the proxy has opened an upstream connection for the client `source`. `address` is the peer address that
+   * the server sees.
    */
   onConnected(source: string, address: string, node: string, atNs: bigint): void;
   /** Called with each request and its reply, on connections with `reportsCommands`. */
@@ -51,7 +51,8 @@ interface AttachedFault {
 }
 
 /**
- * One proxied connection: the client's socket, the proxy's socket to the node, and the faults that act on the traffic between them.
+ * One proxied connection: the client's socket, the proxy's socket to the node, and the faults that act on the traffic
+ * between them.
  */
 export class Connection {
   readonly source: string;
@@ -62,8 +63,8 @@ export class Connection {
   commandFaults: readonly AttachedFault[] = [];
   private faults: readonly AttachedFault[] = [];
   /**
-   * The faults that have dropped bytes on this connection. When one ends, the connection is reset, because a TCP stream cannot resume
-   * after a gap.
+   * The faults that have dropped bytes on this connection. When one ends, the connection is reset, because a TCP stream
+   * cannot resume after a gap.
    */
   private readonly lossyFaults = new Set<ActiveFault>();
   private silencedBy: ActiveFault | undefined;
@@ -117,7 +118,10 @@ export class Connection {
     else if (added.length > 0) this.setFaults([...this.faults, ...added]);
   }
 
-  /** Removes a fault from the connection. Bytes that it delayed are forwarded. If it dropped bytes, the connection is reset. */
+  /**
+   * Removes a fault from the connection. Bytes that it delayed are forwarded. If it dropped bytes, the connection is
+   * reset.
+   */
   detach(fault: ActiveFault): void {
     const attached = this.faults.find((each) => each.fault === fault);
     if (!attached) return;
@@ -151,8 +155,8 @@ export class Connection {
   }
 
   /**
-   * Called after each chunk from the client, to send any proxy-generated replies. If a fault must alter a reply, the proxy also starts
-   * to forward only complete replies.
+   * Called after each chunk from the client, to send any proxy-generated replies. If a fault must alter a reply, the
+   * proxy also starts to forward only complete replies.
    */
   requestsPassed(): void {
     this.hasSent = true;
@@ -167,7 +171,8 @@ export class Connection {
     this.shared.busyPoll.passed("replies");
     if (this.pendingReplies.isLost) this.requests.framer.giveUp();
     const hasSpecial = this.pendingReplies.special > 0;
-    // If reply parsing has failed, the replies to drop or replace cannot be found. Reset rather than send the client a wrong reply.
+    // If reply parsing has failed, the replies to drop or replace cannot be found. Reset rather than send the client a
+    // wrong reply.
     if (this.replies.framer.hasGivenUp && hasSpecial) this.reset();
     else this.replies.setPassesWholeFrames(hasSpecial);
   }
@@ -177,7 +182,10 @@ export class Connection {
     this.shared.onReply({ source: this.source, node: this.node, requests, ...answer });
   }
 
-  /** Called when a write queue drains or drops bytes. Records which faults dropped bytes, so that their end resets the connection. */
+  /**
+   * Called when a write queue drains or drops bytes. Records which faults dropped bytes, so that their end resets the
+   * connection.
+   */
   flowChanged(): void {
     for (const [direction, flow] of this.flows) {
       if (!flow.queue.hasLost) continue;
@@ -205,7 +213,8 @@ export class Connection {
   private silence(fault: ActiveFault): void {
     this.silencedBy = fault;
     for (const [, flow] of this.flows) flow.queue.lose();
-    // Close the server's side, so that a blocked command such as BLPOP cannot pop an element that the client would never receive.
+    // Close the server's side, so that a blocked command such as BLPOP cannot pop an element that the client would
+    // never receive.
     this.upstream.destroy();
     this.replies.end();
   }
@@ -270,9 +279,9 @@ export class Connection {
 }
 
 /**
- * A reusable read buffer for a socket. Most replies are tiny and are forwarded immediately, so allocating per read, as Node's streams
- * do, would dominate the cost. The buffer is replaced only while its contents are still needed. Delayed replies are copied, so that a
- * few bytes do not retain all 64 KiB.
+ * A reusable read buffer for a socket. Most replies are tiny and are forwarded immediately, so allocating per read, as
+ * Node's streams do, would dominate the cost. The buffer is replaced only while its contents are still needed. Delayed
+ * replies are copied, so that a few bytes do not retain all 64 KiB.
  */
 class ReusableReadBuffer {
   flow: Flow | undefined;

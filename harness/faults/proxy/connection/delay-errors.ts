@@ -2,7 +2,10 @@ import { build } from "hdr-histogram-js";
 
 const longestErrorNs = 60_000_000_000;
 
-/** A histogram of the proxy's delay accuracy: the actual write time minus the intended one (read time plus requested delay). */
+/**
+ * A histogram of the proxy's delay accuracy: the actual write time minus the intended one (read time plus requested
+ * delay).
+ */
 export class DelayErrors {
   private readonly histogramNs = build({
     lowestDiscernibleValue: 1,

@@ -20,8 +20,9 @@ export interface FaultDelay {
 }
 
 /**
- * The output queue for one direction of a proxied connection. It writes chunks in order, each when it is due. A fault can gate it:
- * `hold` buffers the bytes, and `lose` drops them. After a drop nothing more is written, because a TCP stream cannot have gaps.
+ * The output queue for one direction of a proxied connection. It writes chunks in order, each when it is due. A fault
+ * can gate it: `hold` buffers the bytes, and `lose` drops them. After a drop nothing more is written, because a TCP
+ * stream cannot have gaps.
  */
 export class WriteQueue implements DelayedWriter {
   wakeAtMs = Number.POSITIVE_INFINITY;
@@ -88,7 +89,10 @@ export class WriteQueue implements DelayedWriter {
     this.size = 0;
   }
 
-  /** Releases the writes that this fault is holding back. With `ignoresDelays`, every queued write becomes due immediately. */
+  /**
+   * Releases the writes that this fault is holding back. With `ignoresDelays`, every queued write becomes due
+   * immediately.
+   */
   release(fault: ActiveFault, { ignoresDelays = false } = {}): void {
     const nowMs = performance.now();
     // Restart the lateness baseline, so that time spent behind a held write is not recorded as timer error.
@@ -118,7 +122,8 @@ export class WriteQueue implements DelayedWriter {
       hasWritten = true;
       if (write.bytes) {
         nowMs = performance.now();
-        // Writes are ordered, so measure this write's lateness from its own due time or its predecessor's, whichever is later.
+        // Writes are ordered, so measure this write's lateness from its own due time or its predecessor's, whichever is
+        // later.
         this.lastDueMs = Math.max(this.lastDueMs, atMs);
         if (atMs > write.queuedAtMs) this.delayLine.errors?.record(nowMs - this.lastDueMs);
         this.write(write.bytes);
@@ -155,7 +160,9 @@ interface DelayedWriter {
   writeDue(nowMs: number): void;
 }
 
-/** A high-resolution timer with a single deadline, given as a `performance.now()` value. Setting Infinity cancels it. */
+/**
+ * A high-resolution timer with a single deadline, given as a `performance.now()` value. Setting Infinity cancels it.
+ */
 interface ExactTimer {
   set(atMs: number): void;
 }
@@ -175,7 +182,9 @@ export class DelayLine {
     this.timer = startTimer((nowMs) => this.wakeWriters(nowMs));
   }
 
-  /** Schedules a writer's wake-up. Only its earliest time is kept, because a writer can reschedule itself when woken. */
+  /**
+   * Schedules a writer's wake-up. Only its earliest time is kept, because a writer can reschedule itself when woken.
+   */
   wakeAt(writer: DelayedWriter, atMs: number): void {
     if (writer.wakeAtMs <= atMs) return;
     writer.wakeAtMs = atMs;
@@ -205,11 +214,11 @@ export class DelayLine {
  * |-- Node timer --|-- polling with sleeps --|-- polling --|
  * ```
  *
- * For the last 2 ms, the timer polls on every event loop turn, so that sockets are still read. Between turns, the process sleeps for
- * at most 50 us to free the CPU. A sleep can overshoot by 60 us, so there is none in the last 60 us.
+ * For the last 2 ms, the timer polls on every event loop turn, so that sockets are still read. Between turns, the
+ * process sleeps for at most 50 us to free the CPU. A sleep can overshoot by 60 us, so there is none in the last 60 us.
  *
- * Bytes that arrive during a sleep are read only afterwards, so sleeps are shorter while a reply is imminent. They are not skipped,
- * because the reply's sender may be waiting for this CPU.
+ * Bytes that arrive during a sleep are read only afterwards, so sleeps are shorter while a reply is imminent. They are
+ * not skipped, because the reply's sender may be waiting for this CPU.
  */
 export class PreciseTimer implements ExactTimer {
   /** The timer's deadline as a `performance.now()` value, or Infinity if it is not set. */
@@ -264,8 +273,8 @@ export class PreciseTimer implements ExactTimer {
 }
 
 /**
- * Makes short sleeps more precise, by lowering Linux's timer slack from 50 us to 1 ns. Where that is not possible, the timer spins for
- * longer instead.
+ * Makes short sleeps more precise, by lowering Linux's timer slack from 50 us to 1 ns. Where that is not possible, the
+ * timer spins for longer instead.
  */
 export function reduceTimerSlack(): void {
   const slackFile = "/proc/self/timerslack_ns";

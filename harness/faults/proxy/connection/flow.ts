@@ -35,8 +35,8 @@ interface FlowOwner {
  * source ─▶ framer ─▶ faults on commands ─▶ shapers ─▶ write queue ─▶ sink
  * ```
  *
- * The framer splits the bytes into frames, which are requests or replies. Normally, bytes are forwarded as they arrive. While a fault
- * inspects commands, only complete frames are forwarded.
+ * The framer splits the bytes into frames, which are requests or replies. Normally, bytes are forwarded as they arrive.
+ * While a fault inspects commands, only complete frames are forwarded.
  */
 export abstract class Flow {
   readonly framer: Framer;
@@ -127,7 +127,10 @@ export abstract class Flow {
     this.updateMode();
   }
 
-  /** Switches between forwarding only complete RESP frames, starting with the next one, and forwarding bytes as they arrive. */
+  /**
+   * Switches between forwarding only complete RESP frames, starting with the next one, and forwarding bytes as they
+   * arrive.
+   */
   setPassesWholeFrames(passesWholeFrames: boolean): void {
     if (passesWholeFrames === this.passesWholeFrames) return;
     this.nowMs = performance.now();
@@ -142,8 +145,8 @@ export abstract class Flow {
   }
 
   /**
-   * Recomputes whether the fast path applies, in which chunks are forwarded untouched. Call it after any change to faults or the
-   * queue.
+   * Recomputes whether the fast path applies, in which chunks are forwarded untouched. Call it after any change to
+   * faults or the queue.
    */
   updateMode(): void {
     this.isTransparent = !this.passesWholeFrames && this.shapers.length === 0 && this.queue.isOpen;
@@ -179,8 +182,8 @@ export abstract class Flow {
   }
 
   /**
-   * Forwards `edited` instead of `frame`. If the two are identical, does nothing and returns true, so that the frame is forwarded
-   * normally.
+   * Forwards `edited` instead of `frame`. If the two are identical, does nothing and returns true, so that the frame is
+   * forwarded normally.
    */
   protected passAs(frame: Frame, edited: Frame): boolean {
     if (edited === frame) return true;
@@ -270,7 +273,10 @@ export abstract class Flow {
 }
 
 const noBytes = Buffer.alloc(0);
-/** The proxy stops reading a socket once this many bytes are queued, so that the sender sees backpressure, as on a real network. */
+/**
+ * The proxy stops reading a socket once this many bytes are queued, so that the sender sees backpressure, as on a real
+ * network.
+ */
 const maxWaitingBytes = 8 * 1024 * 1024;
 
 /** What a fault does to a request, as opposed to its reply. */
@@ -279,7 +285,10 @@ interface RequestFault {
   action: Exclude<CommandAction, ReplyAction>;
 }
 
-/** The client-to-server direction of a proxied connection. It applies command faults, and records which replies to expect. */
+/**
+ * The client-to-server direction of a proxied connection. It applies command faults, and records which replies to
+ * expect.
+ */
 export class RequestFlow extends Flow {
   /** Faults on the replies to commands of a transaction. They apply to the reply of its EXEC. */
   private transactionFaults: ReplyFault[] = [];
@@ -312,7 +321,8 @@ export class RequestFlow extends Flow {
         this.replaceFrame(frame);
         this.answer(kind, onRequest.action.bytes, onRequest.fault);
         if (pendingReplies.keepsRequests) this.reportRefusal(frame, onRequest.action.bytes);
-        // The proxy answered this command itself, so Redis will never reply. Fire any fault trigger that was waiting for that reply.
+        // The proxy answered this command itself, so Redis will never reply. Fire any fault trigger that was waiting
+        // for that reply.
         for (const { fault, action } of replyFaults ?? [])
           if (action.kind === "delay-reply" && !fault.isOver) action.onArrival?.();
         return false;
@@ -323,8 +333,8 @@ export class RequestFlow extends Flow {
         return false;
       case "duplicate":
         this.expectReply(kind, frame, replyFaults);
-        // Do not duplicate commands such as SUBSCRIBE or MULTI, which change the connection's state, or any in a transaction, which
-        // would add a result to EXEC.
+        // Do not duplicate commands such as SUBSCRIBE or MULTI, which change the connection's state, or any in a
+        // transaction, which would add a result to EXEC.
         if (!repeatable.has(kind) || pendingReplies.inTransaction) return this.passAs(frame, sent);
         this.replaceFrame(frame);
         this.passFrame(sent);
@@ -337,7 +347,9 @@ export class RequestFlow extends Flow {
     }
   }
 
-  /** Collects the faults that apply to a request and to its reply. Only the first matching fault acts on the request. */
+  /**
+   * Collects the faults that apply to a request and to its reply. Only the first matching fault acts on the request.
+   */
   private faultsOn(kind: CommandKind, frame: Frame): { onRequest: RequestFault | undefined; onReply: ReplyFault[] } {
     let onRequest: RequestFault | undefined;
     const onReply: ReplyFault[] = [];
@@ -371,15 +383,18 @@ export class RequestFlow extends Flow {
     if (kind === "replication") this.framer.giveUp();
   }
 
-  /** Reports a proxy-generated error reply as if the server had sent it, because the client cannot tell the difference. */
+  /**
+   * Reports a proxy-generated error reply as if the server had sent it, because the client cannot tell the difference.
+   */
   private reportRefusal(request: Frame, reply: Buffer): void {
     const answer = readAnswer(reply);
     if (answer.value === "error") this.connection.report([requestArguments(request.bytes).map(String)], answer);
   }
 
   /**
-   * Replies to a request without forwarding it. Inside MULTI, the server would then commit the other commands alone. So the proxy
-   * sends an unknown command instead, which aborts the transaction as a real rejection would. An EXEC is replaced by DISCARD.
+   * Replies to a request without forwarding it. Inside MULTI, the server would then commit the other commands alone. So
+   * the proxy sends an unknown command instead, which aborts the transaction as a real rejection would. An EXEC is
+   * replaced by DISCARD.
    */
   private answer(kind: CommandKind, bytes: Buffer, fault: ActiveFault): void {
     const { pendingReplies } = this.connection;
@@ -423,7 +438,10 @@ const replyActions: ReadonlySet<string> = new Set<ReplyAction["kind"]>([
   "delay-reply",
 ]);
 
-/** The server-to-client direction of a proxied connection. It matches each reply to its command, and applies the faults on that reply. */
+/**
+ * The server-to-client direction of a proxied connection. It matches each reply to its command, and applies the faults
+ * on that reply.
+ */
 export class ReplyFlow extends Flow {
   constructor(node: Socket, client: Socket, connection: FlowOwner) {
     super(node, client, connection, ReplyFramer);
@@ -473,8 +491,8 @@ export class ReplyFlow extends Flow {
     }
     let longest: { fault: ReplyFault["fault"]; ms: number } | undefined;
     for (const { fault, action } of faults) {
-      // Drop or replace the reply to a command that the proxy itself sent, even if the fault has ended, because the client did not ask
-      // for it.
+      // Drop or replace the reply to a command that the proxy itself sent, even if the fault has ended, because the
+      // client did not ask for it.
       if (action.kind === "drop-reply") {
         this.replaceFrame(frame);
         return false;

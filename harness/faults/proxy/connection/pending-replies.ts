@@ -33,7 +33,10 @@ interface PendingReply {
  * - SUBSCRIBE is confirmed once per channel.
  */
 export class PendingReplies {
-  /** The number of pending replies that a fault affects or that the proxy generated. At 0, replies can be forwarded as they arrive. */
+  /**
+   * The number of pending replies that a fault affects or that the proxy generated. At 0, replies can be forwarded as
+   * they arrive.
+   */
   special = 0;
   /** Set once the proxy can no longer tell which command a reply belongs to. */
   isLost = false;
@@ -47,7 +50,8 @@ export class PendingReplies {
   private isReplyOff = false;
   private skipsNextReply = false;
   /**
-   * Whether the open transaction contains a command such as SUBSCRIBE, so that replies after its EXEC cannot be matched to commands.
+   * Whether the open transaction contains a command such as SUBSCRIBE, so that replies after its EXEC cannot be matched
+   * to commands.
    */
   private transactionLosesTrack = false;
   private isResp3 = false;
@@ -130,8 +134,8 @@ export class PendingReplies {
       }
     }
     if (next === undefined) {
-      // No command is waiting for this reply. That is normal for the error with which Redis refuses or closes a connection. Anything
-      // else means that the proxy has lost track of the replies.
+      // No command is waiting for this reply. That is normal for the error with which Redis refuses or closes a
+      // connection. Anything else means that the proxy has lost track of the replies.
       if (type !== minus && this.hasSentCommands) this.isLost = true;
       return undefined;
     }
@@ -201,7 +205,8 @@ export class PendingReplies {
       this.add("plain", faults);
       return;
     }
-    // Under CLIENT REPLY OFF or SKIP, Redis still confirms subscriptions, but sends no errors. So a reply may or may not arrive.
+    // Under CLIENT REPLY OFF or SKIP, Redis still confirms subscriptions, but sends no errors. So a reply may or may
+    // not arrive.
     if (isSuppressed) return;
     const words = requestArguments(frame.bytes);
     const name = words[0]?.toString("latin1").toLowerCase() ?? "";
@@ -210,8 +215,8 @@ export class PendingReplies {
   }
 
   private add(kind: CommandKind, faults?: readonly ReplyFault[]): void {
-    // Ordinary replies share one object, to avoid allocations. Requests inside MULTI are reported with the reply to EXEC, which holds
-    // their results.
+    // Ordinary replies share one object, to avoid allocations. Requests inside MULTI are reported with the reply to
+    // EXEC, which holds their results.
     const requests = this.inTransaction ? undefined : this.requests;
     this.queue.push(kind === "plain" && !faults && !requests ? plainReply : { kind, faults, requests });
     if (faults) this.special++;
@@ -231,18 +236,23 @@ export class PendingReplies {
     return taken;
   }
 
-  /** Counts one confirmation of a SUBSCRIBE or UNSUBSCRIBE. Returns the command's pending reply once all have arrived. */
+  /**
+   * Counts one confirmation of a SUBSCRIBE or UNSUBSCRIBE. Returns the command's pending reply once all have arrived.
+   */
   private confirm(next: PendingReply | undefined): PendingReply | undefined {
     if (!next) return undefined;
     if (next.confirmationsLeft === 0) {
-      // UNSUBSCRIBE without arguments is confirmed once per channel. Add 1 for the channel that was just removed from the set.
+      // UNSUBSCRIBE without arguments is confirmed once per channel. Add 1 for the channel that was just removed from
+      // the set.
       next.confirmationsLeft = (this.subscriptions.get((next.name ?? "").replace("un", ""))?.size ?? 0) + 1;
     }
     next.confirmationsLeft = (next.confirmationsLeft ?? 1) - 1;
     return next.confirmationsLeft === 0 ? this.takeNext() : undefined;
   }
 
-  /** Updates the subscribed channels from a SUBSCRIBE or UNSUBSCRIBE confirmation. Returns false for any other message. */
+  /**
+   * Updates the subscribed channels from a SUBSCRIBE or UNSUBSCRIBE confirmation. Returns false for any other message.
+   */
   private updateSubscriptions([kind = "", channel]: readonly (string | undefined)[]): boolean {
     const channels = this.subscriptions.get(kind.replace("un", ""));
     if (!channels) return false;

@@ -48,7 +48,10 @@ function delayed(nextDelayMs: () => number): Shaper {
   };
 }
 
-/** Limits the bytes per second. To keep the rate even, large chunks are split into slices that each take a few milliseconds. */
+/**
+ * Limits the bytes per second. To keep the rate even, large chunks are split into slices that each take a few
+ * milliseconds.
+ */
 export const bandwidth = networkFault({
   name: "bandwidth",
   summary: "Limits the bandwidth",
@@ -120,7 +123,10 @@ function sliced(nextSize: () => number, delayMs: number): Shaper {
   };
 }
 
-/** Partitions two sets of processes. Their traffic is buffered and delivered when the fault ends, as TCP retransmission would do. */
+/**
+ * Partitions two sets of processes. Their traffic is buffered and delivered when the fault ends, as TCP retransmission
+ * would do.
+ */
 export const partition = networkFault({
   name: "partition",
   summary: "Partitions two sets of processes, in one or both directions; buffered traffic arrives when the fault ends",

@@ -67,7 +67,8 @@ function commandFault({ name, summary, parameters, pattern, effects, prepareActi
 }
 
 /**
- * Redis executes the command, but the connection is reset before the reply arrives. This exposes clients that resend automatically.
+ * Redis executes the command, but the connection is reset before the reply arrives. This exposes clients that resend
+ * automatically.
  */
 export const resetAfterApply = commandFault({
   name: "reset-after-apply",
@@ -110,7 +111,9 @@ export const delayReply = lateReplyFault({
   delays: randomDelays,
 });
 
-/** Delays a command's reply, so that other clients see the command's effect before its sender knows that it succeeded. */
+/**
+ * Delays a command's reply, so that other clients see the command's effect before its sender knows that it succeeded.
+ */
 export const pauseBetween = lateReplyFault({
   name: "pause-between",
   summary: "Redis executes the command, but its reply is delayed",
@@ -137,7 +140,9 @@ export const delayRequest = commandFault({
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
 });
 
-/** Drops a command's reply. All later replies on the connection are dropped too, because a TCP stream cannot have gaps. */
+/**
+ * Drops a command's reply. All later replies on the connection are dropped too, because a TCP stream cannot have gaps.
+ */
 export const loseReply = commandFault({
   name: "lose-reply",
   summary: "The reply to a command and all later replies are lost; its connection is reset when the fault is over",
@@ -154,7 +159,9 @@ export const loseRequest = commandFault({
   prepareAction: () => () => ({ kind: "lose-request" }),
 });
 
-/** Rejects a command with an error reply. Inside MULTI, this also aborts the transaction, as an error from Redis would. */
+/**
+ * Rejects a command with an error reply. Inside MULTI, this also aborts the transaction, as an error from Redis would.
+ */
 export const errorReply = commandFault({
   name: "error-reply",
   summary: "A command is not forwarded; the client gets an error reply instead",
@@ -191,8 +198,8 @@ export const redisErrors: Readonly<Record<string, string>> = {
 };
 
 /**
- * Sends a command to Redis twice, and gives the client only the first reply. Commands in a transaction are never duplicated, nor are
- * those that change the connection's state, such as SUBSCRIBE, MULTI, CLIENT and HELLO.
+ * Sends a command to Redis twice, and gives the client only the first reply. Commands in a transaction are never
+ * duplicated, nor are those that change the connection's state, such as SUBSCRIBE, MULTI, CLIENT and HELLO.
  */
 export const duplicate = commandFault({
   name: "duplicate",
@@ -203,13 +210,15 @@ export const duplicate = commandFault({
 });
 
 /**
- * Returns `effects`, such as an interrupted link, only for a long delay. The property checks excuse failures during a fault's effects,
- * and a short delay is no excuse.
+ * Returns `effects`, such as an interrupted link, only for a long delay. The property checks excuse failures during a
+ * fault's effects, and a short delay is no excuse.
  */
 const effectsIfLongDelay = (delayMs: number, effects: FaultEffects): FaultEffects =>
   delayMs >= longLatencyMs ? effects : {};
 
-/** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
+/**
+ * Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together.
+ */
 function commandSelector(parameters: FaultParameters): (command: Command, random: () => number) => boolean {
   const matches = commandMatcher(parameters);
   const probability = Number(parameters.probability);
@@ -240,12 +249,15 @@ function commandMatcher(parameters: FaultParameters): (command: Command) => bool
 }
 
 /**
- * Recognizes the PING with which Holdfast measures baseline latency. It must not count towards a fault's `nth` command, or trigger a
- * fault.
+ * Recognizes the PING with which Holdfast measures baseline latency. It must not count towards a fault's `nth` command,
+ * or trigger a fault.
  */
 const isReference = (command: Command): boolean => command.name === "PING" && command.hasWord(REFERENCE_WORD);
 
-/** Matches commands against a pattern such as `SET NX`: a command name, followed by words that must be among the arguments. */
+/**
+ * Matches commands against a pattern such as `SET NX`: a command name, followed by words that must be among the
+ * arguments.
+ */
 function formMatcher(form: string): (command: Command) => boolean {
   const [name = "", ...words] = form.toUpperCase().split(/\s+/);
   const names = scriptCommands.get(name) ?? [name];
@@ -259,10 +271,11 @@ export const scriptCommands = new Map([
 ]);
 
 /**
- * Notifies the parent process once Redis has executed the nth matching command, so that a fault can start at that moment.
+ * Notifies the parent process once Redis has executed the nth matching command, so that a fault can start at that
+ * moment.
  *
- * With `holdsReplies`, the replies to that command and to later matching ones are withheld until the watch ends. The fault is then
- * active before the client continues.
+ * With `holdsReplies`, the replies to that command and to later matching ones are withheld until the watch ends. The
+ * fault is then active before the client continues.
  */
 export const commandWatchBehaviour = ({
   command = "",
@@ -297,7 +310,10 @@ export const commandWatchBehaviour = ({
 
 /** The state that is tracked per client and key, to recognize lock renewals. */
 interface KnownKey {
-  /** The node to which the client first sent this key. Only renewals there count, so that renewing on five nodes counts once. */
+  /**
+   * The node to which the client first sent this key. Only renewals there count, so that renewing on five nodes counts
+   * once.
+   */
   node: string;
   /** The arguments sent with this key that may be the lock's owner token. */
   words: Set<string>;
@@ -306,8 +322,8 @@ interface KnownKey {
 }
 
 /**
- * Recognizes the commands that renew a lock. A renewal sets a key's TTL, and carries a token that the same client has sent with that
- * key before. A PEXPIRE without a token also counts, if the client has set that key's TTL before.
+ * Recognizes the commands that renew a lock. A renewal sets a key's TTL, and carries a token that the same client has
+ * sent with that key before. A PEXPIRE without a token also counts, if the client has set that key's TTL before.
  */
 export function extensionRecognizer(): (link: { source: string; node: string }, command: Command) => boolean {
   const known = new Map<string, KnownKey>();
@@ -341,13 +357,19 @@ function setsExpiry({ name, words, scriptText }: Command): boolean {
   return readExpiry(name, words.slice(1).map(String)) !== undefined;
 }
 
-/** Whether a command or script sets its key only if it is absent (NX). Such a command acquires a lock, and is not a renewal. */
+/**
+ * Whether a command or script sets its key only if it is absent (NX). Such a command acquires a lock, and is not a
+ * renewal.
+ */
 function onlyIfAbsent(command: Command): boolean {
   if (command.name === "SET") return command.hasWord("NX");
   return /['"]nx['"]|setnx/i.test(command.scriptText ?? "");
 }
 
-/** Lists the arguments that could be a lock's owner token: at least eight characters long, and not the key, a number or the script. */
+/**
+ * Lists the arguments that could be a lock's owner token: at least eight characters long, and not the key, a number or
+ * the script.
+ */
 function possibleTokens(command: Command, key: string): string[] {
   const from = command.scriptText === undefined ? 1 : 2;
   return command.words

@@ -43,8 +43,8 @@ export const reset = networkFault({
 });
 
 /**
- * Closes the proxy's listening port for the node. If only some clients are targeted, their connections are accepted and immediately
- * reset instead.
+ * Closes the proxy's listening port for the node. If only some clients are targeted, their connections are accepted and
+ * immediately reset instead.
  */
 export const refuse = networkFault({
   name: "refuse",
@@ -60,7 +60,10 @@ export const refuse = networkFault({
   },
 });
 
-/** Imitates a relay whose server is down, such as a published Docker port, which accepts a connection and then breaks it. */
+/**
+ * Imitates a relay whose server is down, such as a published Docker port, which accepts a connection and then breaks
+ * it.
+ */
 export const resetHandshake = networkFault({
   name: "reset-handshake",
   summary: "Open connections are closed. New connections are accepted, then reset as soon as the client sends data",
@@ -75,7 +78,10 @@ export const resetHandshake = networkFault({
   },
 });
 
-/** Imitates the idle timeout of a load balancer or NAT gateway. Connections that wait in BLPOP or for pub/sub messages count as idle. */
+/**
+ * Imitates the idle timeout of a load balancer or NAT gateway. Connections that wait in BLPOP or for pub/sub messages
+ * count as idle.
+ */
 export const dropIdle = networkFault({
   name: "drop-idle",
   summary: "Idle connections are dropped, with a reset or silently",
@@ -167,8 +173,8 @@ function afterBytes(link: Link, direction: Direction, limit: number, action: () 
 }
 
 /**
- * Implements Toxiproxy's `timeout` toxic, which is not available in fault plans. It drops all data in `direction`, and closes the
- * connection after `after` ms, or else when the toxic is removed.
+ * Implements Toxiproxy's `timeout` toxic, which is not available in fault plans. It drops all data in `direction`, and
+ * closes the connection after `after` ms, or else when the toxic is removed.
  */
 export const toxiproxyTimeout: ProxyBehaviour = {
   prepare(parameters) {

@@ -3,8 +3,8 @@ import type { Command } from "../resp/command.ts";
 import { redisErrors } from "./command-faults.ts";
 
 /**
- * Simulates a managed service's failover with a single server. New connections see that server as the new primary, while the proxy
- * makes it look like an up-to-date read-only replica to existing ones. No write is lost.
+ * Simulates a managed service's failover with a single server. New connections see that server as the new primary,
+ * while the proxy makes it look like an up-to-date read-only replica to existing ones. No write is lost.
  */
 export const managedFailover = networkFault({
   name: "managed-failover",
@@ -51,8 +51,8 @@ function demoted(link: Link): LinkFault {
 }
 
 /**
- * Closes the connection after a READONLY error, like ElastiCache's `close-on-replica-write`. It scans replies, because a request does
- * not show whether a script will write.
+ * Closes the connection after a READONLY error, like ElastiCache's `close-on-replica-write`. It scans replies, because
+ * a request does not show whether a script will write.
  */
 function closeAtRefusal(link: Link): Shaper {
   let isRefused = false;
@@ -72,8 +72,8 @@ function asReplica(command: Command): CommandAction | undefined {
   if (command.writes) return REFUSED;
   if (name === "ROLE") return { kind: "edit-reply", edit: (reply) => (isRoleOfPrimary(reply) ? ROLE : reply) };
   if (name === "INFO") return { kind: "edit-reply", edit: infoOfReplica };
-  // Only the server knows whether a script writes. Send it as EVAL_RO or the like, so that it fails at its first write, as on a
-  // replica.
+  // Only the server knows whether a script writes. Send it as EVAL_RO or the like, so that it fails at its first write,
+  // as on a replica.
   if (SCRIPT_CALLS.has(name)) return { kind: "edit-reply", sentAs: `${name}_RO`, edit: withReadOnlyErrors };
   return undefined;
 }
@@ -81,8 +81,8 @@ function asReplica(command: Command): CommandAction | undefined {
 const SCRIPT_CALLS: ReadonlySet<string> = new Set(["EVAL", "EVALSHA", "FCALL"]);
 
 /**
- * Matches the errors for a write in a read-only script. Redis 6.2 lacks the `_RO` commands, so there every script is treated as
- * writing.
+ * Matches the errors for a write in a read-only script. Redis 6.2 lacks the `_RO` commands, so there every script is
+ * treated as writing.
  */
 const SCRIPT_WROTE =
   /^-ERR (?:Write commands are not allowed from read-only scripts\.|Can not execute a script with write flag[^\r]*|unknown command .\w+_RO[^\r]*)/gm;

@@ -14,8 +14,8 @@ import { dropIdle, limitData, refuse, reset, resetHandshake, slowClose } from ".
 import { managedFailover } from "./managed-failover.ts";
 
 /**
- * Every fault of the network, in the order in which they are listed. The proxy's process loads only this list: the faults
- * of servers need a Redis client, which would slow down its start.
+ * Every fault of the network, in the order in which they are listed. The proxy's process loads only this list: the
+ * faults of servers need a Redis client, which would slow down its start.
  */
 export const networkFaults: readonly NetworkFaultDefinition[] = [
   latency,

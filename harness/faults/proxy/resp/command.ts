@@ -21,7 +21,9 @@ export class Command {
     return findKeys(this.name, this.words.slice(1)).map(String);
   }
 
-  /** Whether this is a write command, which a replica would reject. This cannot be known for scripts before they run. */
+  /**
+   * Whether this is a write command, which a replica would reject. This cannot be known for scripts before they run.
+   */
   get writes(): boolean {
     return isWrite(this.name, this.words[1]?.toString("latin1", 0, 32));
   }
@@ -47,8 +49,8 @@ export class Command {
 }
 
 /**
- * A cache of the Lua scripts that the proxy has seen, by SHA1, for looking up EVALSHA calls. All connections share it, because a
- * script that one client loads may be run by others.
+ * A cache of the Lua scripts that the proxy has seen, by SHA1, for looking up EVALSHA calls. All connections share it,
+ * because a script that one client loads may be run by others.
  */
 export class KnownScripts {
   private readonly textBySha = new Map<string, string>();
@@ -81,7 +83,9 @@ export function renamedRequest(frame: Buffer, name: string): Buffer {
   return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...parts]);
 }
 
-/** Splits a RESP request into its command name and arguments, as slices of the frame. A truncated argument is omitted. */
+/**
+ * Splits a RESP request into its command name and arguments, as slices of the frame. A truncated argument is omitted.
+ */
 export function requestArguments(frame: Buffer): Buffer[] {
   return frame[0] === asterisk ? bulkArguments(frame) : inlineArguments(frame);
 }
@@ -121,8 +125,8 @@ function unquoted(word: string): string {
 }
 
 /**
- * Classifies a request by how it affects the replies on its connection. Almost every command is `plain`, and has one reply. The other
- * kinds change the number of replies, or which frames count as replies.
+ * Classifies a request by how it affects the replies on its connection. Almost every command is `plain`, and has one
+ * reply. The other kinds change the number of replies, or which frames count as replies.
  */
 export type CommandKind =
   | "plain"
@@ -143,7 +147,10 @@ export type CommandKind =
   /** EVAL and SCRIPT, whose Lua source the proxy caches to resolve later EVALSHA calls. */
   | "script";
 
-/** Classifies a request by its command name. This is a hot path, so ordinary commands are recognized without allocating a string. */
+/**
+ * Classifies a request by its command name. This is a hot path, so ordinary commands are recognized without allocating
+ * a string.
+ */
 export function commandKind(frame: Frame): CommandKind {
   const isInOneChunk = frame.earlierParts.length === 0;
   const bytes = isInOneChunk ? frame.chunk : frame.bytes;
@@ -198,7 +205,10 @@ const kinds = new Map<string, CommandKind>([
   ["script", "script"],
 ]);
 
-/** A lookup table that quickly rules out ordinary commands. It has a 1 at `length * 256 + first byte` for each name in `kinds`. */
+/**
+ * A lookup table that quickly rules out ordinary commands. It has a 1 at `length * 256 + first byte` for each name in
+ * `kinds`.
+ */
 const isCandidate = new Uint8Array(13 * 256);
 for (const name of kinds.keys()) isCandidate[name.length * 256 + name.charCodeAt(0)] = 1;
 

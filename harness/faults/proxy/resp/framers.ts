@@ -1,13 +1,16 @@
 /**
- * One RESP frame: a request, a reply or a push. The framer reuses one instance, so callers must not retain it. Data is copied only
- * when `bytes` is read for a frame that spans several chunks.
+ * One RESP frame: a request, a reply or a push. The framer reuses one instance, so callers must not retain it. Data is
+ * copied only when `bytes` is read for a frame that spans several chunks.
  */
 export class Frame {
   /** The chunk in which the frame ends. Its part there is `[start, end)`. */
   chunk: Buffer = noBytes;
   start = 0;
   end = 0;
-  /** The frame's bytes from earlier chunks, in order. Unless `keepsWholeFrames` is set, a large frame's bytes are incomplete. */
+  /**
+   * The frame's bytes from earlier chunks, in order. Unless `keepsWholeFrames` is set, a large frame's bytes are
+   * incomplete.
+   */
   earlierParts: Buffer[] = [];
 
   /** The frame's bytes as one buffer. Unless `keepsWholeFrames` is set, the middle of a large frame may be missing. */
@@ -24,7 +27,10 @@ export class Frame {
  */
 export abstract class Framer {
   readonly frame = new Frame();
-  /** Whether to buffer all of an incomplete frame, rather than only its start. Needed when only whole frames are forwarded. */
+  /**
+   * Whether to buffer all of an incomplete frame, rather than only its start. Needed when only whole frames are
+   * forwarded.
+   */
   keepsWholeFrames = false;
   /** Set once the stream cannot be parsed as RESP. No further frames are reported. */
   hasGivenUp = false;
@@ -65,7 +71,10 @@ export abstract class Framer {
     this.isNumberRead = false;
   }
 
-  /** Parses the digits of a RESP header into `number`, and returns the next offset. Sets `isNumberRead` at the end of the line. */
+  /**
+   * Parses the digits of a RESP header into `number`, and returns the next offset. Sets `isNumberRead` at the end of
+   * the line.
+   */
   protected readNumber(chunk: Buffer, from: number): number {
     let at = from;
     while (at < chunk.length) {
@@ -114,8 +123,8 @@ const noBytes = Buffer.alloc(0);
 const maxKeptBytes = 64 * 1024;
 
 /**
- * Splits a client's byte stream into requests: arrays of bulk strings, and inline commands. Empty lines and `*0`, which Redis does not
- * answer, also count as frames.
+ * Splits a client's byte stream into requests: arrays of bulk strings, and inline commands. Empty lines and `*0`, which
+ * Redis does not answer, also count as frames.
  */
 export class RequestFramer extends Framer {
   private state: RequestState = RequestState.start;
@@ -253,7 +262,10 @@ export class ReplyFramer extends Framer {
     }
   }
 
-  /** Handles a header's number, which is a string's length or an aggregate's element count. A negative number means null. */
+  /**
+   * Handles a header's number, which is a string's length or an aggregate's element count. A negative number means
+   * null.
+   */
   private endNumber(at: number): void {
     if (formatOf[this.type] === "string") {
       if (this.isNegative) {
@@ -281,7 +293,10 @@ export class ReplyFramer extends Framer {
   }
 }
 
-/** Finds the end of a RESP status or integer line. These are short, and up to a few dozen bytes a loop beats the native search. */
+/**
+ * Finds the end of a RESP status or integer line. These are short, and up to a few dozen bytes a loop beats the native
+ * search.
+ */
 function endOfLine(chunk: Buffer, from: number): number {
   const near = Math.min(from + 48, chunk.length);
   for (let at = from; at < near; at++) if (chunk[at] === newline) return at;

@@ -1,4 +1,5 @@
-// Checks that a job succeeds without any fault. A job that always fails behaves the same on every delivery, and would pass every test.
+// Checks that a job succeeds without any fault. A job that always fails behaves the same on every delivery, and would
+// pass every test.
 
 import { hostname } from "node:os";
 import { stripVTControlCharacters } from "node:util";
@@ -96,7 +97,8 @@ const findRepeatedCall = (calls: Tables): string | undefined =>
   });
 
 /**
- * Call this before a worker takes the job. Call the returned function after the job: it throws a FailingJob unless the job succeeded.
+ * Call this before a worker takes the job. Call the returned function after the job: it throws a FailingJob unless the
+ * job succeeded.
  * @param before the keys before the job was added
  */
 export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => Promise<void> {
@@ -168,7 +170,8 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const quoted = error
       ? `:\n  ${quotable(stripVTControlCharacters(error).replace(/\s+/g, " ").trim())}`
       : `.${processes.quoteOutput()}`;
-    // A default stub's reply may be what fails the job. It cannot be once the handler has returned, or if the user wrote the stubs.
+    // A default stub's reply may be what fails the job. It cannot be once the handler has returned, or if the user
+    // wrote the stubs.
     const isOwnFailure = job?.hasFailedAfterHandler || (job && call && new URL(call.url).host in stubs.services);
     const repeated = isOwnFailure && !refusal && findRepeatedCall(stubs.listCalls());
     if (repeated)

@@ -1,5 +1,5 @@
-// Captures a job that another job or an outbox adds to a Bull queue, so that it can be redelivered too. Redelivering only its origin proves
-// little, because the queue drops a second job with the same id.
+// Captures a job that another job or an outbox adds to a Bull queue, so that it can be redelivered too. Redelivering
+// only its origin proves little, because the queue drops a second job with the same id.
 import { setTimeout as sleep } from "node:timers/promises";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
@@ -9,7 +9,10 @@ import { UntestableJob } from "./first-run.ts";
 
 const STEP_INTERVAL_MS = 5;
 
-/** Steps the paused workers until the follow-up job is ready, and sets it aside while its origin finishes. The workers end up paused. */
+/**
+ * Steps the paused workers until the follow-up job is ready, and sets it aside while its origin finishes. The workers
+ * end up paused.
+ */
 export async function captureFollowUp(deployment: Deployment, keyStart: string, timeoutMs: number): Promise<QueuedJob> {
   const { data, traffic, processes, testbed, options, signal } = deployment;
   const before = await takeSnapshot(data);

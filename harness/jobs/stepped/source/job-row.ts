@@ -1,4 +1,5 @@
-// Separates the queue's columns from the job's own data in a table that holds both, such as `orders` with a status column.
+// Separates the queue's columns from the job's own data in a table that holds both, such as `orders` with a status
+// column.
 import { isDeepStrictEqual } from "node:util";
 import { isTimestampWithin } from "../../../races/judge/noise.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
@@ -21,7 +22,10 @@ interface FirstRun {
 const listChangedColumns = (before: Row, after: Row): string[] =>
   Object.keys(after).filter((column) => !isDeepStrictEqual(before[column], after[column]));
 
-/** Classifies the columns of the job's row, with one control run for each that the job changed. Undefined if the whole row is the queue's. */
+/**
+ * Classifies the columns of the job's row, with one control run for each that the job changed. Undefined if the whole
+ * row is the queue's.
+ */
 export async function classifyJobRow(deployment: Deployment, run: FirstRun): Promise<JobRowColumns | undefined> {
   const clock = { fromMs: run.startedAtMs, untilMs: Date.now() };
   const versions = await run.job.listRowVersions();

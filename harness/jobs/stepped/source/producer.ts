@@ -23,7 +23,10 @@ const POLL_INTERVAL_MS = 50;
 
 const lingeringProducers = new WeakSet<Deployment>();
 
-/** Resolves when the producer has been silent for too long. Many scripts never close their queue connection, and so never exit. */
+/**
+ * Resolves when the producer has been silent for too long. Many scripts never close their queue connection, and so
+ * never exit.
+ */
 async function awaitSilence(deployment: Deployment, signal: AbortSignal): Promise<void> {
   const { traffic } = deployment;
   const countSent = () => traffic.log.commands.filter(({ sender }) => sender === PRODUCER).length;

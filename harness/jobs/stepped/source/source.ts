@@ -1,4 +1,5 @@
-// Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run re-enqueues the data that it stored.
+// Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run
+// re-enqueues the data that it stored.
 
 import type { Redis } from "ioredis";
 import { UsageError } from "../../../core/errors.ts";
@@ -45,7 +46,10 @@ const NOT_CONNECTED =
 const NO_POSTGRES =
   "This run has no PostgreSQL. If the worker needs one, add --postgres with its schema, or --postgres empty.";
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
-/** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
+/**
+ * The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow
+ * external servers.
+ */
 const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
 
 const isEmptyPoll = ({ sql = "", rowCount }: ProxiedCommand, { library }: DequeuedJob): boolean =>
@@ -66,7 +70,10 @@ export interface JobSummary {
   isDeliveredOnce?: boolean;
   /** True if the job is a row that the program claims with its own SQL. */
   isClaimedBySql?: boolean;
-  /** How long idle workers can still be busy with the job. Absent if they also do other work, which takes longer to tell from the job's. */
+  /**
+   * How long idle workers can still be busy with the job. Absent if they also do other work, which takes longer to tell
+   * from the job's.
+   */
   idleMs?: number | undefined;
 }
 
@@ -119,7 +126,8 @@ export class JobSource implements ActionSource {
   }
 
   async load(): Promise<LoadedScenario> {
-    // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
+    // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the
+    // producer stored.
     const ofPair = JOB_PAIR_IDS.map((id) => [nameJob(id), () => this.runProducer(id)]);
     const actions = { [JOB_ACTION_NAME]: async () => new Response(), ...Object.fromEntries(ofPair) };
     return { ...this.additions, actions, ...(this.hasChecks && { observe: () => this.readChecks() }) };
@@ -144,7 +152,10 @@ export class JobSource implements ActionSource {
     }
   }
 
-  /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
+  /**
+   * Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored
+   * except the job itself. @throws UsageError
+   */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
     const { data, traffic, testbed, player, processes, effects, options } = deployment;
     const { deliveries } = testbed;
@@ -251,7 +262,8 @@ export class JobSource implements ActionSource {
     const checkpoint = await data.makeCheckpoint();
     traffic.gate.open();
     deployment.checks.takeFailures();
-    // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
+    // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that
+    // existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
     return new Map([
       [this.name, { ...checkpoint, spared }],

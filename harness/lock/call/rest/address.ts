@@ -2,8 +2,8 @@
 export const REDIS_REST_LIBRARIES = ["@upstash/redis", "@vercel/kv"];
 
 /**
- * Placeholder credentials for Redis REST clients. No `.invalid` host resolves (RFC 6761), so a request that escapes interception
- * reaches no server.
+ * Placeholder credentials for Redis REST clients. No `.invalid` host resolves (RFC 6761), so a request that escapes
+ * interception reaches no server.
  */
 export const PLACEHOLDER_REST_CREDENTIALS = { url: "https://redis.invalid", token: "holdfast" } as const;
 

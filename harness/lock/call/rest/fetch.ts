@@ -1,6 +1,6 @@
-// Answers a lock's REST calls from ordinary Redis connections of its own process, so that every fault and check applies to them.
-// As with HTTP/1.1, a connection carries one request at a time and never resends it. Retries are left to the client under test,
-// which retries if `fetch` rejects, but not after an error response.
+// Answers a lock's REST calls from ordinary Redis connections of its own process, so that every fault and check applies
+// to them. As with HTTP/1.1, a connection carries one request at a time and never resends it. Retries are left to the
+// client under test, which retries if `fetch` rejects, but not after an error response.
 
 import { Redis } from "ioredis";
 import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
@@ -8,8 +8,8 @@ import { type RedisRestCall, readRedisRestCall, writeRestResponse } from "./prot
 import { toRedisScriptCommand } from "./scripts.ts";
 
 /**
- * Patches `fetch` to answer Redis REST calls, and returns a function that restores it. The caller must redirect connections to the
- * run's Redis.
+ * Patches `fetch` to answer Redis REST calls, and returns a function that restores it. The caller must redirect
+ * connections to the run's Redis.
  * @param findProcess returns an object that identifies the current process, or undefined outside the lock's code
  */
 export function emulateRedisRestApi(findProcess: () => object | undefined): () => void {
@@ -37,7 +37,8 @@ export function emulateRedisRestApi(findProcess: () => object | undefined): () =
     const digests = digestsByProcess.getOrInsertComputed(owner, () => new Map<string, string>());
     const commands = call.commands.map((command) => toRedisScriptCommand(command, digests));
     const reply = await asRequest(redis, signal, send(redis, { ...call, commands }));
-    // Unref the idle Redis connection, because the idle HTTP connection that it emulates would not keep the process alive.
+    // Unref the idle Redis connection, because the idle HTTP connection that it emulates would not keep the process
+    // alive.
     redis.stream.unref();
     idle.push(redis);
     return writeRestResponse(call, headers, reply);
@@ -55,7 +56,8 @@ function takeIdle(idle: Redis[]): Redis | undefined {
 }
 
 function connect({ host }: URL): Redis {
-  // Each REST host gets a distinct `.invalid` name. It cannot resolve, so a connection that is not redirected reaches no server.
+  // Each REST host gets a distinct `.invalid` name. It cannot resolve, so a connection that is not redirected reaches
+  // no server.
   const address = { host: `${host.replace(/[^\w.]/g, "-")}.invalid`, port: REDIS_ADDRESS.port };
   const withoutHandshake = { protocol: 2, enableReadyCheck: false, disableClientInfo: true } as const;
   return new Redis({ ...address, ...withoutHandshake, retryStrategy: () => null }).on("error", () => {});
@@ -79,8 +81,8 @@ async function send(redis: Redis, { kind, commands }: RedisRestCall): Promise<un
   const all = kind === "multi-exec" ? [["MULTI"], ...commands, ["EXEC"]] : commands;
   const replies = await Promise.all(
     all.map(([name = "", ...args]) =>
-      // Uppercase the command name to get the raw reply. ioredis reshapes some replies, such as that of `hgetall`, under lowercase
-      // names.
+      // Uppercase the command name to get the raw reply. ioredis reshapes some replies, such as that of `hgetall`,
+      // under lowercase names.
       redis.callBuffer(name.toUpperCase(), ...args).catch((error: Error) => {
         if (error.name !== "ReplyError") throw error;
         return error;

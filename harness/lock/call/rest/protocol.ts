@@ -47,7 +47,8 @@ export function writeRestResponse({ kind }: RedisRestCall, headers: Headers, rep
   }
   function describe(value: unknown): object {
     if (value instanceof Error) return { error: value.message };
-    // Leave a top-level OK unencoded. The Upstash client does not decode it, although it decodes every string inside an array.
+    // Leave a top-level OK unencoded. The Upstash client does not decode it, although it decodes every string inside an
+    // array.
     return { result: Buffer.isBuffer(value) && String(value) === "OK" ? "OK" : encode(value) };
   }
   const body = kind !== "command" && Array.isArray(reply) ? reply.map(describe) : describe(reply);

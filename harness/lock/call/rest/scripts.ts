@@ -1,5 +1,5 @@
-// Upstash accepts a script flag that Redis rejects: https://upstash.com/docs/redis/features/key-locking
-// The flag only lets scripts on different keys run in parallel. Each script stays atomic, so Redis can run it without the flag.
+// Upstash accepts a script flag that Redis rejects: https://upstash.com/docs/redis/features/key-locking The flag only
+// lets scripts on different keys run in parallel. Each script stays atomic, so Redis can run it without the flag.
 import { createHash } from "node:crypto";
 
 const UPSTASH_FLAG = "allow-key-locking";
@@ -17,7 +17,8 @@ function removeUpstashFlag(script: string): string {
 
 /**
  * Rewrites a command's script for Redis.
- * @param digests maps the SHA1 of each rewritten script to its new SHA1, because clients compute the one for EVALSHA themselves
+ * @param digests maps the SHA1 of each rewritten script to its new SHA1, because clients compute the one for EVALSHA
+ * themselves
  */
 export function toRedisScriptCommand(command: string[], digests: Map<string, string>): string[] {
   const [name = ""] = command;

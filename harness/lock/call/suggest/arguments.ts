@@ -1,5 +1,5 @@
-// Guesses the arguments of the user's lock functions, in order to suggest a `--call` expression. The guesses only set the order of
-// attempts: an expression is suggested once it has worked.
+// Guesses the arguments of the user's lock functions, in order to suggest a `--call` expression. The guesses only set
+// the order of attempts: an expression is suggested once it has worked.
 import { type FunctionParameter, parameterNamed, readVariableUses } from "./parameters.ts";
 
 export interface ArgumentGuessContext {
@@ -12,8 +12,8 @@ export interface ArgumentGuessContext {
   /** Expressions that build a parameter's value from the project's own classes, by the parameter's name. */
   dependencies?: ReadonlyMap<string, string[]>;
   /**
-   * When guessing a release function's arguments: the fields of the object that acquire returned. A parameter with a field's name
-   * gets that field.
+   * When guessing a release function's arguments: the fields of the object that acquire returned. A parameter with a
+   * field's name gets that field.
    */
   grantFields?: readonly string[];
 }
@@ -110,8 +110,8 @@ function guessArgumentLists(
   // A parameter named `job` or `task` that is not the work callback is taken to be the lock name.
   const job = all.find((one) => guessParameterRole(one) === "work" && one !== work && !one.isCalled);
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
-  // For a release function, also try the owner token for other parameters, because it may have any name, such as `session` or
-  // `lease`.
+  // For a release function, also try the owner token for other parameters, because it may have any name, such as
+  // `session` or `lease`.
   const handles = situation.grantFields ? tokens : [];
 
   function guess(parameter: FunctionParameter): string[] {
@@ -169,8 +169,8 @@ function guessArgumentLists(
       case "signal":
         return [NOTHING, "AbortSignal.any([])"];
       case "name":
-        // Also try the lock's key for a second name-like parameter, because the first may be only a label, as in `lock(name,
-        // resources, work)`.
+        // Also try the lock's key for a second name-like parameter, because the first may be only a label, as in
+        // `lock(name, resources, work)`.
         return [...built, required(SOME_TEXT)[0]!, ...(name ? shapes : []), ...handles];
       case "work":
         // A required callback may be called only if the lock is busy, so a trial run without it would prove nothing.
@@ -204,7 +204,10 @@ function guessArgumentLists(
   );
 }
 
-/** Adds the members from an options parameter's declared type, because a function may forward its options without reading them. */
+/**
+ * Adds the members from an options parameter's declared type, because a function may forward its options without
+ * reading them.
+ */
 function withDeclaredMembers(parameter: FunctionParameter, source: string): FunctionParameter {
   if (guessParameterRole(parameter) !== "options" || parameter.name === "") return parameter;
   const type = findTypeName(parameter.name, source);
@@ -218,7 +221,10 @@ function withDeclaredMembers(parameter: FunctionParameter, source: string): Func
 export const findTypeName = (variable: string, source: string): string | undefined =>
   new RegExp(String.raw`\b${variable}[?!]?: *(?:Partial<|Readonly<)?([A-Z]\w*)`).exec(source)?.[1];
 
-/** Finds the first string of a variable's union type, such as `"dump" | "restore"`, whether it is written in place or has a name. */
+/**
+ * Finds the first string of a variable's union type, such as `"dump" | "restore"`, whether it is written in place or
+ * has a name.
+ */
 function findLiteralOfType(variable: string, source: string): string | undefined {
   const declaration = String.raw`(?:\b${variable}\??:|\btype ${findTypeName(variable, source)} =)`;
   const literal = new RegExp(String.raw`${declaration}[\s|]*["']([\w .:/-]+)["']`).exec(source)?.[1];
@@ -236,8 +242,8 @@ function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string
 
 /**
  * Guesses values for a parameter that is a Redis client, or a service that provides one.
- * @param isOwnClass true if its type is a class in the project. A raw client would only seem to fit, since its `set` takes other
- * options
+ * @param isOwnClass true if its type is a class in the project. A raw client would only seem to fit, since its `set`
+ * takes other options
  */
 function guessClient(parameter: FunctionParameter, source: string, isOwnClass: boolean): string[] {
   const { name, isCalled } = parameter;
@@ -252,8 +258,8 @@ function guessClient(parameter: FunctionParameter, source: string, isOwnClass: b
 }
 
 /**
- * Generates the source of a stub service that provides the Redis client, such as `{ getClient: () => redis }`. Undefined if the lock
- * uses no such accessor.
+ * Generates the source of a stub service that provides the Redis client, such as `{ getClient: () => redis }`.
+ * Undefined if the lock uses no such accessor.
  */
 function writeService({ members }: FunctionParameter, writeValue: (member: string) => string): string | undefined {
   const accessors = members

@@ -1,4 +1,5 @@
-// Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories return.
+// Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories
+// return.
 import {
   isInjectedRedisClient,
   listImports,
@@ -94,7 +95,8 @@ async function* expand(
   // Prefer instances that the application builds itself to classes whose constructor arguments must be guessed.
   const rank = ([name, value]: [string, unknown]) =>
     2 * Number(/lock|mutex|lease|promises/i.test(name)) - Number(isClass(value));
-  // Skip an export's inner objects, such as `service.redlock`, because testing them would bypass the application's code.
+  // Skip an export's inner objects, such as `service.redlock`, because testing them would bypass the application's
+  // code.
   const members = listObjectMembers(owner.value).filter(
     ([name]) => depth === 0 || name === "promises" || FACTORY.test(name),
   );

@@ -22,8 +22,8 @@ export const isClass = (value: unknown): boolean =>
   (/^class\b/.test(Function.prototype.toString.call(value)) || Object.keys(value.prototype ?? {}).length > 0);
 
 /**
- * Parses a function's or constructor's parameters. Undefined if its source hides them, as when it is bound, promisified or
- * decorated.
+ * Parses a function's or constructor's parameters. Undefined if its source hides them, as when it is bound, promisified
+ * or decorated.
  */
 export function readFunctionParameters(callable: unknown): FunctionParameter[] | undefined {
   const source = Function.prototype.toString.call(callable);
@@ -66,7 +66,8 @@ export function readVariableUses(name: string, source: string): FunctionParamete
   const destructured = findAll(String.raw`(\{[^{};]*\})\s*=\s*(\{[^{};]*\.\.\.)?(?:this\.)?${variable}(?!\.)`).flatMap(
     ([, pattern, defaults]) => {
       const [first] = (parse(`(${pattern}) => 0`) as Acorn.ArrowFunctionExpression | undefined)?.params ?? [];
-      // Remove the destructuring pattern from the source before recursing, because it may rebind the same variable name.
+      // Remove the destructuring pattern from the source before recursing, because it may rebind the same variable
+      // name.
       const members = first ? readPattern(first, source.replaceAll(pattern!, ""))[0]!.members : [];
       return members.map((member) => ({ ...member, hasDefault: member.hasDefault || !!defaults }));
     },

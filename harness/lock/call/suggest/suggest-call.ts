@@ -96,7 +96,10 @@ export async function suggestLockCall(
 /** The constant TTLs for a lock that has a minimum. Shorter ones make the tests faster. */
 const CONSTANT_TTLS_S = [5, 10, 30, 60];
 
-/** Tries a call. If the lock rejects the tests' short TTLs, replaces the TTL placeholder with the first constant that works. */
+/**
+ * Tries a call. If the lock rejects the tests' short TTLs, replaces the TTL placeholder with the first constant that
+ * works.
+ */
 async function tryWithUsableTtl(call: string, tryCall: LockCallTester): Promise<CallAttemptResult & { call: string }> {
   const result = await tryCall(call);
   if (!result.rejectsShortTtl) return { ...result, call };
@@ -189,7 +192,10 @@ const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof guessPara
 const callsWork = ({ parameters = [] }: Method): boolean =>
   flattenParameters(parameters).some((parameter) => parameter.isCalled && guessParameterRole(parameter) === "work");
 
-/** True if the method's last parameter is a Node-style `(error, result)` callback, and not the work to run under the lock. */
+/**
+ * True if the method's last parameter is a Node-style `(error, result)` callback, and not the work to run under the
+ * lock.
+ */
 const hasNodeCallback = ({ parameters }: Method, source: string): boolean =>
   new RegExp(String.raw`\b${parameters?.at(-1)?.name || "callback"}\((err|null,)`).test(source) &&
   parameters !== undefined;
@@ -205,13 +211,17 @@ function listTokens(result: unknown): string[] {
   ];
 }
 
-/** Generates a `.then(...)` suffix that makes a refused acquire's result falsy. `result` is a sample from a successful acquire. */
+/**
+ * Generates a `.then(...)` suffix that makes a refused acquire's result falsy. `result` is a sample from a successful
+ * acquire.
+ */
 function toGrant(result: unknown): string {
   const isYes = (value: unknown) =>
     typeof value === "string" && value !== "OK" && ACQUIRE_SUCCESS_FIELDS.includes(value.toLowerCase());
   if (result === undefined) return ".then(() => true)";
   if (isYes(result)) return `.then((result) => result === "${result}")`;
-  // For a result such as `{ ok: true, data: false }`, read success from the payload, because `ok` only says that Redis answered.
+  // For a result such as `{ ok: true, data: false }`, read success from the payload, because `ok` only says that Redis
+  // answered.
   const payload = ["data", "value"].find((field) => Object(result).ok === true && Object(result)[field]);
   if (payload) return `.then((result) => result.${payload} && result)`;
   if (typeof result !== "object" || ACQUIRE_SUCCESS_FIELDS.some((flag) => Object(result)[flag] === true)) return "";

@@ -1,4 +1,5 @@
-// Preloaded into each Node process of the user's tests. Forwards requests for an in-process app to the service that Holdfast started.
+// Preloaded into each Node process of the user's tests. Forwards requests for an in-process app to the service that
+// Holdfast started.
 
 import { forwardFastifyInjections } from "./fastify.ts";
 import { forwardHapiInjections } from "./hapi.ts";

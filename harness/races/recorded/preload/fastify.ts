@@ -1,4 +1,5 @@
-// Forwards Fastify's `inject`, which uses no socket. New instances are detected through a diagnostics channel, which works inside Jest too.
+// Forwards Fastify's `inject`, which uses no socket. New instances are detected through a diagnostics channel, which
+// works inside Jest too.
 import { subscribe } from "node:diagnostics_channel";
 import { IncomingMessage, type ServerResponse } from "node:http";
 import { forward, logForwarding } from "./forward.ts";
@@ -12,7 +13,8 @@ type FastifyRequestHook = (
 
 export function forwardFastifyInjections(settings: ForwardSettings): void {
   const onRequest: FastifyRequestHook = (request, reply, done) => {
-    // Forward only the fake requests that Fastify's `inject` creates. Requests over a real socket are forwarded in `servers.ts`.
+    // Forward only the fake requests that Fastify's `inject` creates. Requests over a real socket are forwarded in
+    // `servers.ts`.
     if (!(request.raw instanceof IncomingMessage)) {
       logForwarding(settings, "forwarded", "Fastify's inject");
       reply.hijack();

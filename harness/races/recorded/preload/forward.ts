@@ -27,6 +27,7 @@ export function logForwarding({ notesFile }: ForwardSettings, kind: ForwardingLo
   try {
     appendFileSync(notesFile, line);
   } catch {
-    // Ignore the error, which must not fail a user's test. Either the run is over, or the tests have mocked the file system.
+    // Ignore the error, which must not fail a user's test. Either the run is over, or the tests have mocked the file
+    // system.
   }
 }

@@ -1,11 +1,14 @@
-// Forwards Hapi's `server.inject`, which has no hook. It assigns `_shot` to its request and response, so setters on Node's prototypes detect it, even in
-// Jest.
+// Forwards Hapi's `server.inject`, which has no hook. It assigns `_shot` to its request and response, so setters on
+// Node's prototypes detect it, even in Jest.
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { Readable } from "node:stream";
 import { forward, logForwarding } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
-/** A request from Hapi's `server.inject`. Hapi handles it once `prepare` calls `next` or, since @hapi/shot 6.0.3, resolves. */
+/**
+ * A request from Hapi's `server.inject`. Hapi handles it once `prepare` calls `next` or, since @hapi/shot 6.0.3,
+ * resolves.
+ */
 type HapiInjectRequest = IncomingMessage & { prepare(next: () => void): Promise<void> | undefined };
 type HapiInjectResponse = ServerResponse & { _shot: { payloadChunks: Buffer[] } };
 
@@ -20,7 +23,8 @@ export function forwardHapiInjections(settings: ForwardSettings): void {
     logForwarding(settings, "forwarded", "Hapi's inject");
     defineResponseResult(response);
     const send = () => forward(settings, own, response);
-    // Hapi waits for `prepare` before it handles a request. Never resolve it, so that only the service that we forward to responds.
+    // Hapi waits for `prepare` before it handles a request. Never resolve it, so that only the service that we forward
+    // to responds.
     own.prepare = () => new Promise((_, reject) => void prepare.call(own, send)?.then(send, reject));
   });
 }
@@ -35,7 +39,10 @@ function onHapiInjectObjectCreated(prototype: object, onSet: (subject: object) =
   });
 }
 
-/** Fills in `response.result`, which Hapi tests read. Hapi looks it up under a private symbol, so a proxy matches that symbol's description. */
+/**
+ * Fills in `response.result`, which Hapi tests read. Hapi looks it up under a private symbol, so a proxy matches that
+ * symbol's description.
+ */
 function defineResponseResult(response: HapiInjectResponse): void {
   const readResult = () => {
     const text = Buffer.concat(response._shot.payloadChunks).toString();

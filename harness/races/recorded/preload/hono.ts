@@ -1,4 +1,5 @@
-// Forwards Hono's `app.request`, which uses no socket and has no hook. Hono's constructor passes each new app to `Object.assign`, where it is wrapped.
+// Forwards Hono's `app.request`, which uses no socket and has no hook. Hono's constructor passes each new app to
+// `Object.assign`, where it is wrapped.
 import { syncBuiltinESMExports } from "node:module";
 import vm from "node:vm";
 import { listInstalledFrameworks } from "../frameworks.ts";
@@ -34,7 +35,10 @@ function spyOnResult<Original extends (...args: never[]) => unknown>(
   });
 }
 
-/** Makes Hono's `app.request` send to the real service. `app.fetch` is replaced only for the duration of that call, because a mock server may use it too. */
+/**
+ * Makes Hono's `app.request` send to the real service. `app.fetch` is replaced only for the duration of that call,
+ * because a mock server may use it too.
+ */
 function forwardAppRequests(app: HonoApp, settings: ForwardSettings): void {
   const { request } = app;
   app.request = (...args) => {

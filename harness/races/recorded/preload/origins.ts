@@ -8,15 +8,19 @@ import { captureDeepStack } from "../../../traffic/places/caller.ts";
 
 export interface ServerClassification {
   isApplication: boolean;
-  /** The test library or source file that created the server, which is the evidence for treating it as the application or as a mock. */
+  /**
+   * The test library or source file that created the server, which is the evidence for treating it as the application
+   * or as a mock.
+   */
   source: string;
 }
 
 /** Matches the libraries that create or start only the application under test, never a mock server. */
 const TESTING_LIBRARY = /\/node_modules\/(supertest|chai-http|@nestjs\/core)\//;
 /**
- * Heuristic: a file with such a name belongs to the tests, and any other file of the project to the application. A wrong guess lets an
- * application answer in the test's process, or sends the requests for a mock to the service. So the run prints each decision.
+ * Heuristic: a file with such a name belongs to the tests, and any other file of the project to the application. A
+ * wrong guess lets an application answer in the test's process, or sends the requests for a mock to the service. So the
+ * run prints each decision.
  */
 const TEST_FILE = /(^|[/._-])(tests?|specs?|e2e|mocks?|fakes?|stubs?|fixtures?)([/._-])/i;
 
@@ -67,7 +71,10 @@ export class ServerClassifier {
 const HOLDFAST_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
 const HANDLER_GLOBAL_NAME = "__holdfastHandler";
 
-/** Finds the file that defines a function, using the V8 inspector. Returns undefined for a native function, or if Node was built without the inspector. */
+/**
+ * Finds the file that defines a function, using the V8 inspector. Returns undefined for a native function, or if Node
+ * was built without the inspector.
+ */
 function findFunctionFile(handler: unknown): string | undefined {
   if (!process.features.inspector) return undefined;
   const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");

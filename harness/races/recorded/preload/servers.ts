@@ -1,4 +1,5 @@
-// Forwards requests that tests send to an in-process server, as supertest does. Requests to mock servers are not forwarded.
+// Forwards requests that tests send to an in-process server, as supertest does. Requests to mock servers are not
+// forwarded.
 import { subscribe } from "node:diagnostics_channel";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -13,7 +14,8 @@ export function forwardInProcessServerRequests(settings: ForwardSettings): void 
   const { emit } = http.Server.prototype;
   http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
     const [request, response] = args as [IncomingMessage, ServerResponse];
-    // Forward only requests that the test process sent to itself. A request from another process may be the service calling one of the tests' mock servers.
+    // Forward only requests that the test process sent to itself. A request from another process may be the service
+    // calling one of the tests' mock servers.
     if (name !== "request" || ![...clients].some(({ localPort }) => localPort === request.socket?.remotePort))
       return Reflect.apply(emit, this, [name, ...args]);
     const { isApplication, source } = origins.judge(this);

@@ -1,5 +1,5 @@
-// In the tests, the service's port variable holds the port of the recording proxy, so that requests to that port reach the service.
-// Tests may also start their own copy of the application there. It gets a free port instead of EADDRINUSE.
+// In the tests, the service's port variable holds the port of the recording proxy, so that requests to that port reach
+// the service. Tests may also start their own copy of the application there. It gets a free port instead of EADDRINUSE.
 import net from "node:net";
 import type { ForwardSettings } from "./settings.ts";
 

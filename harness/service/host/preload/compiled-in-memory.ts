@@ -9,7 +9,10 @@ export function keepSourceMapsOfLoader(): void {
   if ([...process.execArgv, ...process.argv].some((word) => USES_LOADER.test(word))) process.setSourceMapsEnabled(true);
 }
 
-/** Maps a position in executed code to the original `file:line`. Undefined for code that the compiler added. @param column 1-based */
+/**
+ * Maps a position in executed code to the original `file:line`. Undefined for code that the compiler added. @param
+ * column 1-based
+ */
 export function locateExecutedCode(file: string, line: number, column: number): string | undefined {
   const map = findPackageOfFile(file) ? undefined : findSourceMap(file);
   if (!map) return mapToOriginalSourceLocation(file, line, column);

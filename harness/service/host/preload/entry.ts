@@ -1,4 +1,5 @@
-// Preloaded into each Node process of the tested service, to route external calls to stubs and to record the source line of each database command.
+// Preloaded into each Node process of the tested service, to route external calls to stubs and to record the source
+// line of each database command.
 import { ChildProcess } from "node:child_process";
 import { basename } from "node:path";
 import { recordSourceLines } from "./note-places.ts";

@@ -1,4 +1,5 @@
-// Runs inside the tested Node process, and hooks socket writes to find the source line that sent each database command or HTTP request.
+// Runs inside the tested Node process, and hooks socket writes to find the source line that sent each database command
+// or HTTP request.
 import events from "node:events";
 import net from "node:net";
 import { createInterface } from "node:readline";
@@ -54,7 +55,8 @@ export function recordSourceLines(port: number, fireTimers?: (kind: QueueTimer) 
         ? { host: httpHost }
         : isResp(first) && {};
     if (!ends) return undefined;
-    // Open the control connection to Holdfast only when this process first uses a database or HTTP, so that wrapper processes such as npm never connect.
+    // Open the control connection to Holdfast only when this process first uses a database or HTTP, so that wrapper
+    // processes such as npm never connect.
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })
@@ -78,7 +80,8 @@ export function recordSourceLines(port: number, fireTimers?: (kind: QueueTimer) 
       );
       if (!links.has(this)) links.set(this, openLink(packet));
       calls?.sending(this, packet);
-      // Record commands only while Holdfast is collecting source lines. The parser keeps each command until its reply, which this hook never sees, so memory would leak.
+      // Record commands only while Holdfast is collecting source lines. The parser keeps each command until its reply,
+      // which this hook never sees, so memory would leak.
       watcher.record = calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
       links.get(this)?.receive(packet);
       watcher.record = undefined;
@@ -93,7 +96,10 @@ export function recordSourceLines(port: number, fireTimers?: (kind: QueueTimer) 
   };
 }
 
-/** Reports each call of a transporter's `sendMail`. Nodemailer writes to its socket from callbacks, which have lost the caller's stack. */
+/**
+ * Reports each call of a transporter's `sendMail`. Nodemailer writes to its socket from callbacks, which have lost the
+ * caller's stack.
+ */
 function watchNodemailer(onSend: () => void): void {
   const init = Reflect.get(events, "init");
   Reflect.set(events, "init", function (this: { sendMail?: unknown }, ...args: unknown[]) {

@@ -1,12 +1,15 @@
-// Lets Holdfast fire the timers of pg-boss and graphile-worker early. For the worker, a job then arrived or expired just before the timer.
-// A version whose timers are not recognized is only slower to test.
+// Lets Holdfast fire the timers of pg-boss and graphile-worker early. For the worker, a job then arrived or expired
+// just before the timer. A version whose timers are not recognized is only slower to test.
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers/promises";
 import type { QueueTimer } from "./settings.ts";
 
 type Hook = (...args: never[]) => unknown;
 
-/** The frames that pg-boss puts between a timer and the code that wants it. A handler's own timer has the user's frame on top instead. */
+/**
+ * The frames that pg-boss puts between a timer and the code that wants it. A handler's own timer has the user's frame
+ * on top instead.
+ */
 const HELPER_FRAMES = /^.*\n(.*(\/pg-boss\/\w+\/(clock|tools|claimTimer)\.js|new Promise).*\n)*/;
 /** Shorter timers are not worth a stack trace. */
 const MIN_DELAY_MS = 100;

@@ -26,9 +26,15 @@ export interface DefaultRedirects {
 export interface PreloadSettings {
   defaults?: DefaultRedirects | undefined;
   redirects: HostRedirect[];
-  /** Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a JSON array of `CommandSourceLine`. */
+  /**
+   * Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a
+   * JSON array of `CommandSourceLine`.
+   */
   placesPort?: number | undefined;
-  /** Whether the process may poll a queue in PostgreSQL. A `QueueTimer` line on the control port then fires those timers. */
+  /**
+   * Whether the process may poll a queue in PostgreSQL. A `QueueTimer` line on the control port then fires those
+   * timers.
+   */
   mayPollQueue?: boolean;
 }
 

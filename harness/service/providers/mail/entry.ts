@@ -1,4 +1,5 @@
-// The stub SMTP server. This file is a separate bundle entry, so that the mail libraries load only if a scenario stubs a mail server.
+// The stub SMTP server. This file is a separate bundle entry, so that the mail libraries load only if a scenario stubs
+// a mail server.
 import type { Socket } from "node:net";
 import PostalMime, { decodeWords } from "postal-mime";
 import { SMTPServer, type SMTPServerOptions } from "smtp-server";
@@ -15,7 +16,10 @@ const HANG_UP_CODE = 999;
 const TRY_LATER_CODE = 451;
 const toSmtpError = (responseCode: number): Error => Object.assign(new Error("try again later"), { responseCode });
 
-/** An SMTP connection without smtp-server's 100 ms greeting delay, during which the tested service would look idle. The delay would also break stored replays. */
+/**
+ * An SMTP connection without smtp-server's 100 ms greeting delay, during which the tested service would look idle. The
+ * delay would also break stored replays.
+ */
 class NoDelayConnection extends SMTPConnection {
   /** Leaves AUTH out of the reply to EHLO. A login is still accepted. */
   hidesAuth = false;
@@ -39,7 +43,9 @@ class NoDelayConnection extends SMTPConnection {
   }
 }
 
-/** An SMTP connection that stays in plain text after STARTTLS, because `tls.connect` does not encrypt in a simulation. */
+/**
+ * An SMTP connection that stays in plain text after STARTTLS, because `tls.connect` does not encrypt in a simulation.
+ */
 class SimulatedConnection extends NoDelayConnection {
   override upgrade(done: () => void): void {
     this.secure = true;
@@ -53,7 +59,8 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth
   let server: SMTPServer | undefined;
   return (socket) => {
     server ??= new SMTPServer({ ...makeSmtpOptions(mailbox), ...certificate });
-    // Give the connection a fixed id, because generating one would use up the simulation's seeded random numbers. Ignore socket errors, which injected faults cause.
+    // Give the connection a fixed id, because generating one would use up the simulation's seeded random numbers.
+    // Ignore socket errors, which injected faults cause.
     Object.assign(new Connection(server, socket, { id: "stand-in" }), { hidesAuth })
       .on("error", () => {})
       .init();
@@ -69,7 +76,8 @@ const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox):
   disableReverseLookup: true,
   socketTimeout: IDLE_TIMEOUT_MS,
   lenientAddressParsing: true,
-  // Disable SMTP pipelining. Stored failing runs were recorded without it, and would not replay with a different number of packets.
+  // Disable SMTP pipelining. Stored failing runs were recorded without it, and would not replay with a different number
+  // of packets.
   hidePIPELINING: true,
   hideSTARTTLS: !offersStartTls,
   authMethods: ["PLAIN", "LOGIN", "XOAUTH2"],

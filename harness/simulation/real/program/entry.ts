@@ -1,5 +1,5 @@
-// The entry point of each program's process when a simulation runs in real time. It starts in advance, and waits for its parent to
-// name the file to run.
+// The entry point of each program's process when a simulation runs in real time. It starts in advance, and waits for
+// its parent to name the file to run.
 import { writeSync } from "node:fs";
 import Module, { syncBuiltinESMExports } from "node:module";
 import type { Socket } from "node:net";
@@ -45,7 +45,8 @@ async function launch({ file, args, env, cwd, seed, ...rest }: Launch): Promise<
   });
   (process.stdin as Socket).unref();
   const { preloads = [] } = rest;
-  // Use Node's own loader if asked, to rule out a bug in the simulation's loader. TypeScript still needs the simulation's loader.
+  // Use Node's own loader if asked, to rule out a bug in the simulation's loader. TypeScript still needs the
+  // simulation's loader.
   if (usesNodeLoader && [file, ...preloads].every((path) => !/\.[cm]?tsx?$/.test(path))) {
     for (const preload of preloads) await import(pathToFileURL(preload).href);
     Module.runMain(file);

@@ -1,8 +1,8 @@
 import type { ClockChange } from "../../../faults/fault.ts";
 import type { Launch } from "../../scene/stage.ts";
 
-// The JSON lines that a real run's coordinator exchanges with each program's process. They avoid Node's IPC channel, which the program
-// may use itself.
+// The JSON lines that a real run's coordinator exchanges with each program's process. They avoid Node's IPC channel,
+// which the program may use itself.
 
 /** The settings that a child process receives at startup, before it is told which program to run. */
 export interface Preparation {
@@ -11,7 +11,8 @@ export interface Preparation {
   files: readonly string[];
   neededAddons: readonly string[];
   /**
-   * Whether to load the program with Node's own module loader instead of the simulation's. This has no effect on TypeScript programs.
+   * Whether to load the program with Node's own module loader instead of the simulation's. This has no effect on
+   * TypeScript programs.
    */
   usesNodeLoader: boolean;
 }

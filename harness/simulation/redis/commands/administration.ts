@@ -31,8 +31,8 @@ const replicaOf = okCommand(3, ({ args: [, host, port], server }) => {
 });
 
 /**
- * Returns the address of the server's primary. During the fault `redis-read-only`, it returns a dummy address, because that fault
- * makes a real server a replica of the same address.
+ * Returns the address of the server's primary. During the fault `redis-read-only`, it returns a dummy address, because
+ * that fault makes a real server a replica of the same address.
  */
 const findPrimary = (server: Server): Server["primary"] =>
   server.hasTrouble("redis-read-only") ? ["127.0.0.1", 9] : server.primary;

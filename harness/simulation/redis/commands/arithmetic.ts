@@ -9,10 +9,15 @@ export function addIntegers(text: string, by: bigint, notInteger?: string): bigi
 export const parseFloatOrFail = (text: string, error = "value is not a valid float"): number =>
   parseFloatOf(text) ?? fail(error);
 
-/** The number of fractional bits in the fixed-point arithmetic for INCRBYFLOAT. It far exceeds the 17 decimals that Redis prints. */
+/**
+ * The number of fractional bits in the fixed-point arithmetic for INCRBYFLOAT. It far exceeds the 17 decimals that
+ * Redis prints.
+ */
 const PLACES = 256n;
 
-/** Adds as INCRBYFLOAT does on x86: with a mantissa of 64 bits, so that 0.1 + 0.2 is 0.3. Both texts must be numbers. */
+/**
+ * Adds as INCRBYFLOAT does on x86: with a mantissa of 64 bits, so that 0.1 + 0.2 is 0.3. Both texts must be numbers.
+ */
 export function addFloats(a: string, b: string): string {
   if (!Number.isFinite(parseFloatOrFail(a) + parseFloatOrFail(b))) fail("increment would produce NaN or Infinity");
   const sum = toMantissa(toFixedPoint(a) + toFixedPoint(b));

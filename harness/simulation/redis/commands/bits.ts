@@ -61,7 +61,8 @@ function parseBitRange(value: string, words: readonly string[], isSearch: boolea
   const start = parseInteger(words[0] ?? "0");
   const bits = parseChoice(words[2] ?? "BYTE", "BYTE", "BIT") === "BIT" ? 1 : 8;
   const length = (8 * value.length) / bits;
-  // BITPOS first clamps an offset that is too negative to the string's first byte, and only then compares the start with the end.
+  // BITPOS first clamps an offset that is too negative to the string's first byte, and only then compares the start
+  // with the end.
   const clamp = (place: number) => (isSearch ? Math.max(place, -length) : place);
   const [from, to] = stringSlice(length, clamp(start), clamp(parseInteger(words[1] ?? "-1")));
   return [from * bits, to * bits];

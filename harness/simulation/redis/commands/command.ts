@@ -9,7 +9,9 @@ export interface Call {
   /** The first argument, which is the key of most commands. */
   key: string;
   db: Keyspace;
-  /** The server's time when the command began, in whole ms. As in Redis, it does not advance during a command or script. */
+  /**
+   * The server's time when the command began, in whole ms. As in Redis, it does not advance during a command or script.
+   */
   nowMs: number;
   server: {
     /** Returns a pseudo-random integer below `limit`. The sequence is fixed, so that simulations are reproducible. */
@@ -28,7 +30,10 @@ export interface Command {
 
 /** The result of a blocking command that has to wait. */
 export class Wait {
-  /** The keys that the command is blocked on. Empty if it waits for another condition, as WAIT does. See `RedisModel.retryWaits`. */
+  /**
+   * The keys that the command is blocked on. Empty if it waits for another condition, as WAIT does. See
+   * `RedisModel.retryWaits`.
+   */
   readonly keys: readonly string[];
   /** How long the command blocks. 0 means forever. */
   readonly timeoutMs: number;
@@ -57,7 +62,10 @@ export function takeFirst(keys: readonly string[], take: (key: string) => Reply 
   return undefined;
 }
 
-/** Implements a blocking pop: takes from the first non-empty key, or blocks until one of the keys holds a value of `type`. */
+/**
+ * Implements a blocking pop: takes from the first non-empty key, or blocks until one of the keys holds a value of
+ * `type`.
+ */
 export function takeOrWait(
   db: Keyspace,
   {

@@ -67,7 +67,10 @@ function setName(client: Client, name: string): void {
 /** Encodes text as UTF-8 with one character per byte, which is how the simulated server stores strings. */
 const asBytes = (text: string): string => Buffer.from(text).toString("latin1");
 
-/** Implements AUTH for a server with a single user. If no login is configured, that user is `default` and accepts any password. */
+/**
+ * Implements AUTH for a server with a single user. If no login is configured, that user is `default` and accepts any
+ * password.
+ */
 function authenticate({
   args,
   client,

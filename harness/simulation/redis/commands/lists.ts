@@ -107,7 +107,8 @@ function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
 
 function move({ db, key, args }: Call, from: Side, to: Side): Reply | undefined {
   if (db.as("list", key)) db.as("list", args[2]!);
-  // Push to the destination before saving the source, so that rotating a one-item list does not delete the key and its expiry.
+  // Push to the destination before saving the source, so that rotating a one-item list does not delete the key and its
+  // expiry.
   return take(db, key, from, 1, (items) => push(db, args[2]!, to, items))?.[0];
 }
 
@@ -143,7 +144,10 @@ function placesOf(list: readonly string[], item: string): number[] {
   return places;
 }
 
-/** Implements LREM. A positive count removes matches from the head, a negative count from the tail, and 0 removes all matches. */
+/**
+ * Implements LREM. A positive count removes matches from the head, a negative count from the tail, and 0 removes all
+ * matches.
+ */
 function removeItems(call: Call): Reply {
   const count = parseInteger(call.args[2]);
   const list = listOf(call);

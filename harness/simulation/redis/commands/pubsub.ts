@@ -5,7 +5,10 @@ import type { Server, ServerCommand } from "./server.ts";
 
 type Kind = "channels" | "patterns" | "shardChannels";
 
-/** Defines a SUBSCRIBE or UNSUBSCRIBE command. It sends one reply per channel, with the client's current number of subscriptions. */
+/**
+ * Defines a SUBSCRIBE or UNSUBSCRIBE command. It sends one reply per channel, with the client's current number of
+ * subscriptions.
+ */
 const changing = (kind: Kind, change: "add" | "delete"): ServerCommand => ({
   arity: change === "add" ? -2 : -1,
   run({ args: [name, ...named], client }) {

@@ -29,8 +29,8 @@ export function parseSample(args: readonly string[], option: string): { count: n
 /** Redis returns a collection up to this size in one page. */
 export const SMALL_COLLECTION = 128;
 /**
- * Caps the pages of a SCAN, because each page iterates over all names. Large collections then return more than COUNT per page, which
- * Redis allows.
+ * Caps the pages of a SCAN, because each page iterates over all names. Large collections then return more than COUNT
+ * per page, which Redis allows.
  */
 const MAX_PAGES = 64;
 
@@ -39,8 +39,8 @@ export function parseCursor(text: string): number {
 }
 
 /**
- * Returns one page of SCAN, HSCAN, SSCAN or ZSCAN. The cursor is a position in the names' hash space, so a name that exists throughout
- * the scan is returned exactly once. As in Redis, a page can be empty before the end.
+ * Returns one page of SCAN, HSCAN, SSCAN or ZSCAN. The cursor is a position in the names' hash space, so a name that
+ * exists throughout the scan is returned exactly once. As in Redis, a page can be empty before the end.
  * @param from the index of the cursor in `args`
  * @param lengths the command's extra options, with their numbers of values
  */

@@ -8,7 +8,10 @@ import { fail, parseInteger } from "./command.ts";
 import { okCommand } from "./connection.ts";
 import type { ScriptRun, Server, ServerCall, ServerCommand } from "./server.ts";
 
-/** SCRIPT KILL never finds a running script, because the simulated server finishes each script before it reads the next command. */
+/**
+ * SCRIPT KILL never finds a running script, because the simulated server finishes each script before it reads the next
+ * command.
+ */
 const kill: ServerCommand = { arity: 2, run: () => new ErrorReply("NOTBUSY No scripts in execution right now.") };
 
 export const scriptCommands: Record<string, ServerCommand> = {
@@ -101,14 +104,15 @@ function parseKeys(args: readonly string[], notInteger?: string): [keys: string[
 }
 
 /**
- * Creates the `redis.call` backend for a script or function. A script that declares flags and may write is rejected up front if the
- * server currently refuses writes.
+ * Creates the `redis.call` backend for a script or function. A script that declares flags and may write is rejected up
+ * front if the server currently refuses writes.
  */
 function hostFor({ args, client, server }: ServerCall, flags: readonly string[] | undefined): LuaHost {
   const isReadOnlyCall = /_ro$/i.test(args[0]!);
   const mayWrite = flags !== undefined && !flags.includes("no-writes");
   if (mayWrite && isReadOnlyCall) fail("Can not execute a script with write flag using *_ro command.");
-  // Ask whether the server would refuse a typical write. DEL represents `allow-oom` scripts, because it is allowed when out of memory.
+  // Ask whether the server would refuse a typical write. DEL represents `allow-oom` scripts, because it is allowed when
+  // out of memory.
   const refusal = mayWrite ? server.refusalOf(flags.includes("allow-oom") ? "del" : "set") : undefined;
   if (refusal !== undefined) throw new ErrorReply(refusal);
   const isReadOnly = isReadOnlyCall || (flags !== undefined && !mayWrite);
@@ -136,8 +140,8 @@ function evaluate(call: ServerCall, find: () => string): Reply {
 }
 
 /**
- * A fast path that runs a lock's usual check-the-token script without Lua. Returns undefined for any other script, or if a command
- * would fail, because only the interpreter reports errors as Redis does.
+ * A fast path that runs a lock's usual check-the-token script without Lua. Returns undefined for any other script, or
+ * if a command would fail, because only the interpreter reports errors as Redis does.
  */
 function runOwnerScript(
   { args, db, server }: ServerCall,

@@ -12,7 +12,9 @@ export interface ScriptRun {
   /** The name of the client that invoked the script. */
   sender: string;
   isReadOnly: boolean;
-  /** Set once the script has been allowed to write. Its later writes are then never refused, so that it stays atomic. */
+  /**
+   * Set once the script has been allowed to write. Its later writes are then never refused, so that it stays atomic.
+   */
   isAdmitted: boolean;
 }
 

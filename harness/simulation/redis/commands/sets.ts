@@ -57,7 +57,10 @@ export const setCommands: Record<string, Command> = {
   sscan: { arity: -3, run: scan },
 };
 
-/** Whether Redis would store this set as a sorted intset. Redis promises no order for sets, but users' tests often rely on this one. */
+/**
+ * Whether Redis would store this set as a sorted intset. Redis promises no order for sets, but users' tests often rely
+ * on this one.
+ */
 const isOfIntegers = (members: readonly string[]) =>
   members.length <= 512 && members.every((member) => /^(0|-?[1-9]\d{0,17})$/.test(member));
 

@@ -135,8 +135,8 @@ function remove(call: Call): Reply {
 }
 
 /**
- * Parses a range bound: `5`, `(5` or `-inf` for scores, and `[a`, `(a`, `-` or `+` for members. Returns a predicate for the members
- * that sort before the bound.
+ * Parses a range bound: `5`, `(5` or `-inf` for scores, and `[a`, `(a`, `-` or `+` for members. Returns a predicate for
+ * the members that sort before the bound.
  */
 function parseBound(text: string, by: By, isUpper: boolean): (one: ScoredMember) => boolean {
   const takesEqual = text.startsWith("(") !== isUpper;
@@ -168,7 +168,10 @@ function within(call: Call, by: By, isReversed = false): [from: number, to: numb
   return [from, Math.max(from, partitionPoint(members, high))];
 }
 
-/** Implements ZRANGE. Legacy commands such as ZRANGEBYSCORE pass their range type and direction as `named`, instead of as options. */
+/**
+ * Implements ZRANGE. Legacy commands such as ZRANGEBYSCORE pass their range type and direction as `named`, instead of
+ * as options.
+ */
 function range(call: Call, named?: { by: By; isReversed: boolean }, target?: string): Reply {
   const { REV, BYSCORE, BYLEX, LIMIT, WITHSCORES } = parseOptions(call.args, 4, {
     REV: 0,

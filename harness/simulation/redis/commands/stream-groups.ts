@@ -224,8 +224,8 @@ interface Claim {
 }
 
 /**
- * Transfers a pending stream entry to the calling consumer if it has been idle long enough. An entry that was deleted from the stream
- * is removed from the group's pending list instead.
+ * Transfers a pending stream entry to the calling consumer if it has been idle long enough. An entry that was deleted
+ * from the stream is removed from the group's pending list instead.
  */
 function claimEntry(
   call: Call,

@@ -94,8 +94,8 @@ function parseTrimming(args: readonly string[], isAdding: boolean): Trimming {
 const blockLength = ({ server }: Call) => Number(server.setting("stream-node-max-entries"));
 
 /**
- * Trims a stream, and returns the number of entries removed. Approximate trimming (`~`) removes only whole blocks, by default at most
- * 100.
+ * Trims a stream, and returns the number of entries removed. Approximate trimming (`~`) removes only whole blocks, by
+ * default at most 100.
  */
 function removeSurplus(call: Call, stream: Stream, { surplus, isApproximate, limit }: Trimming): number {
   const { entries } = stream;

@@ -154,7 +154,10 @@ function append({ db, key, args }: Call): Reply {
   return value.length;
 }
 
-/** Converts a GETRANGE range to `slice` arguments. Unlike in list ranges, an end before the first byte is clamped to that byte. */
+/**
+ * Converts a GETRANGE range to `slice` arguments. Unlike in list ranges, an end before the first byte is clamped to
+ * that byte.
+ */
 export const stringSlice = (length: number, start: number, stop: number): [from: number, to: number] =>
   start < 0 && stop < 0 && start > stop ? [0, 0] : sliceOf(length, start, Math.max(stop, -length));
 

@@ -83,7 +83,10 @@ describe("harness accept repeats the search, to find violations that the accepte
   const behind = { property: "other", faults: ["reset"], message: "m" };
   const searched = (more = {}) => ({ ...simulationResult(), search: { timeMs: 5, schedules: 7 }, ...more });
 
-  /** Accepts a stored search result, and returns the output and the options that the follow-up searches were called with. */
+  /**
+   * Accepts a stored search result, and returns the output and the options that the follow-up searches were called
+   * with.
+   */
   async function acceptSearch(result, request = {}) {
     const search = vi.spyOn(searching, "searchSimulation").mockResolvedValue({ passedOver: [behind] } as never);
     const read = vi.spyOn(counterexamples, "readCounterexample").mockReturnValue({ simulation: "s" } as never);

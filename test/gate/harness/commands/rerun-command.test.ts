@@ -31,7 +31,9 @@ function drawOptions(choices, numRuns) {
   return fc.sample(fc.record({ flags: some, variables: some, inFile: some }), { seed: 1, numRuns, unbiased: true });
 }
 
-/** For each generated set of options, yields its request and a function that builds the request for a printed command. */
+/**
+ * For each generated set of options, yields its request and a function that builds the request for a printed command.
+ */
 async function* drawRequests(name, makeRequest, choices, cwd = folderForTest()) {
   const command = await loadCommand(name);
   const request = async (argv, environment = {}) => {

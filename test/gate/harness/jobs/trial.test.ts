@@ -13,8 +13,8 @@ const NEVER = Number.POSITIVE_INFINITY;
 const JOB_MS = 10;
 
 /**
- * Runs a trial on a fake clock, with two workers that take jobs from one queue. Two jobs are added along with the fault.
- * `harm` applies the fault's lasting damage by setting one of these on the simulated world:
+ * Runs a trial on a fake clock, with two workers that take jobs from one queue. Two jobs are added along with the
+ * fault. `harm` applies the fault's lasting damage by setting one of these on the simulated world:
  * - `awayMs`: how long each worker is unavailable
  * - `dueMs` of a queued job: how long the job is delayed
  * - `isDataStuck`: no worker can take a job

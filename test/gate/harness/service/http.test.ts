@@ -2,7 +2,10 @@ import { createServer } from "node:http";
 import { expect, onTestFinished, test } from "vitest";
 import { connectTo, sendRequest, serve, startBalancer } from "../../../../harness/service/http.ts";
 
-/** Starts a load balancer with one worker per HTTP status. A worker with 0 never responds, and one with undefined does not listen. */
+/**
+ * Starts a load balancer with one worker per HTTP status. A worker with 0 never responds, and one with undefined does
+ * not listen.
+ */
 async function balancerOver(...statuses: (number | undefined)[]) {
   const received: string[] = [];
   const answers = [];

@@ -24,7 +24,8 @@ import { setSimulation } from "../../../../harness/simulation/time/current-simul
 import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 const trueSetTimeout = setTimeout;
-// A library may capture node:net's functions before the simulator patches them. This listener detects any real connection.
+// A library may capture node:net's functions before the simulator patches them. This listener detects any real
+// connection.
 const { connect: trueConnect, createServer: trueCreateServer } = net;
 let connections = 0;
 const listener = trueCreateServer(() => connections++).listen(0, "127.0.0.1");
@@ -207,7 +208,10 @@ test.each([
   expect(await inWorker((await loader.load(join(own, "lock.cjs"))) as () => unknown)).toBe(7);
 });
 
-/** Lists the order of an immediate and of a client socket's `close`. It also runs in a plain Node process, so it imports nothing. */
+/**
+ * Lists the order of an immediate and of a client socket's `close`. It also runs in a plain Node process, so it imports
+ * nothing.
+ */
 async function orderOfClose(): Promise<string> {
   const { connect, createServer } = process.getBuiltinModule("net");
   const server = createServer((socket) => socket.end());

@@ -18,7 +18,10 @@ type Server = InstanceType<typeof SimulatedServer>;
 type Three = [Server, Server, Server];
 const connect = ({ port }: Server) => new ioredis.Redis({ port }).on("error", () => {});
 
-/** Runs `steps` with a primary, two replicas, three sentinels, and a client that finds the primary through the sentinels. */
+/**
+ * Runs `steps` with a primary, two replicas, three sentinels, and a client that finds the primary through the
+ * sentinels.
+ */
 async function withSentinels(steps: (client: Redis, nodes: Three, sentinels: Three) => Promise<void>): Promise<void> {
   const time = new VirtualTime();
   const network = new VirtualNetwork(time, () => 0);

@@ -17,7 +17,10 @@ const read = ({ zeroNs, drift }: Clock, trueNs: number) => zeroNs + trueNs * (1 
 
 const EVERY_NS = 200e6;
 
-/** Generates one host's round trips to the server. The server reads its clock at any point between the request and the reply. */
+/**
+ * Generates one host's round trips to the server. The server reads its clock at any point between the request and the
+ * reply.
+ */
 function tripsOf(
   clock: Clock,
   {

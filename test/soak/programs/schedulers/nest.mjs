@@ -1,4 +1,5 @@
-// A @nestjs/schedule job that holds a lock while it runs. The decorators are called as functions, so that plain Node can run this file.
+// A @nestjs/schedule job that holds a lock while it runs. The decorators are called as functions, so that plain Node
+// can run this file.
 import "reflect-metadata";
 import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";

@@ -1,5 +1,6 @@
-// Small programs, each with a bug that `isBroken` enables. `needs` is the minimum number of faults or reorderings that expose the bug.
-// Each broken/fixed pair has a `program` for its processes, an optional `setup`, and a `check` of the final state after the faults.
+// Small programs, each with a bug that `isBroken` enables. `needs` is the minimum number of faults or reorderings that
+// expose the bug. Each broken/fixed pair has a `program` for its processes, an optional `setup`, and a `check` of the
+// final state after the faults.
 const { once } = require("node:events");
 const { setTimeout: sleep } = require("node:timers/promises");
 
@@ -57,7 +58,10 @@ const retries = (needs) => ({
   },
 });
 
-/** Each process writes a copy. The broken version marks its copy as written too early, so data is lost only if all processes fail. */
+/**
+ * Each process writes a copy. The broken version marks its copy as written too early, so data is lost only if all
+ * processes fail.
+ */
 const copies = (needs) => ({
   needs,
   count: needs,
@@ -69,7 +73,10 @@ const copies = (needs) => ({
   },
 });
 
-/** Each process sends one event. The broken reader makes one pass too few, so it loses an event if they arrive in reverse order. */
+/**
+ * Each process sends one event. The broken reader makes one pass too few, so it loses an event if they arrive in
+ * reverse order.
+ */
 const reversedEvents = (needs) => ({
   needs,
   count: needs + 2,

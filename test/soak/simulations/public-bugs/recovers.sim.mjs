@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { defineSimulation } from "holdfast";
 
-// The program sends a message whenever its library completes its work. The simulation is generic, and targets no particular bug.
+// The program sends a message whenever its library completes its work. The simulation is generic, and targets no
+// particular bug.
 export default defineSimulation(async (sim) => {
   sim.spawn("./program.cjs");
   await sim.sleep("1s");

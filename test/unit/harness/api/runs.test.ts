@@ -95,7 +95,10 @@ test("compare() and replay() reject null or an unawaited promise, and say what t
 const folder = mkdtempSync(join(tmpdir(), "holdfast-replay-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-/** The source of a counter CRDT. `merge` is its new count on receipt: the received count (a bug), or the greater of the two (fixed). */
+/**
+ * The source of a counter CRDT. `merge` is its new count on receipt: the received count (a bug), or the greater of the
+ * two (fixed).
+ */
 const type = (merge: string, fields = "") => `
   const replica = (count) => ({
     apply({ amount }) { count += amount; },

@@ -9,7 +9,10 @@ import {
 
 describe("the idle timeout for user code", () => {
   const never = new Promise<string>(() => {});
-  /** Returns the number of polls until the idle timeout expires. Each poll reports the next of the idle times `idleMs`, in a cycle. */
+  /**
+   * Returns the number of polls until the idle timeout expires. Each poll reports the next of the idle times `idleMs`,
+   * in a cycle.
+   */
   async function looksUntilLate(idleMs: readonly number[]): Promise<number> {
     let looks = 0;
     const look = async () => idleMs[looks++ % idleMs.length]!;

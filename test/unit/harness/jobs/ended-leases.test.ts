@@ -7,7 +7,9 @@ describe("a Redis command on a lock whose lease has expired", () => {
   const RELEASE = "call('del')";
   const grant = "0 1 a SET lock 7f3a9c2e NX PX 500";
 
-  /** Returns the lock operations that are detected in these commands, each written as `ms worker connection command`. */
+  /**
+   * Returns the lock operations that are detected in these commands, each written as `ms worker connection command`.
+   */
   function readSteps(lines: string[]) {
     const read = createLockOperationDetector();
     return lines.flatMap((line) => {

@@ -194,7 +194,8 @@ describe("a job that ran twice", () => {
   });
 });
 
-// A decoy has the symptom of a well-known mistake, but another cause. Its class names the rule that fired, and no rule has a fix for it.
+// A decoy has the symptom of a well-known mistake, but another cause. Its class names the rule that fired, and no rule
+// has a fix for it.
 test.each([
   ["renewed too rarely", `${lockOf7};; 150 1 renews lock:7 1000;; ${takeOver};; 1300 1 does 7`, "lock too short"],
   [

@@ -7,7 +7,9 @@ import { roundOf } from "./story.ts";
 
 const eventsOf = (story: string) => parseEvents(roundOf(2, story).events);
 
-/** Formats each ledger row as its name, `?` if it was not accepted, `!` if it is surplus, and the times of its effects. */
+/**
+ * Formats each ledger row as its name, `?` if it was not accepted, `!` if it is surplus, and the times of its effects.
+ */
 const show = ({ units }) =>
   units.map(({ name = "-", accepted, isSurplus, effects }) =>
     [`${name}${accepted === false ? "?" : ""}${isSurplus ? "!" : ""}`, ...effects.map(({ atNs }) => atNs / 1e6)].join(

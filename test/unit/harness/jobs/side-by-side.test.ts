@@ -34,7 +34,8 @@ async function playAll(steps, { lanes = 3, bail = false, isOverdue = false } = {
         onStarted();
         for (let turn = 0; turn < 3 * round && !signal.aborted; turn++) await nextTurn();
         running.delete(own);
-        // Like a journal, this history is append-only, so a repeated round would appear twice if its first run were not discarded.
+        // Like a journal, this history is append-only, so a repeated round would appear twice if its first run were not
+        // discarded.
         history.set(round, `${history.get(round) ?? ""}${name}${own.isBeside ? "" : " alone"}`);
         return { newViolations: 0, ...steps[name](own.isBeside) };
       },

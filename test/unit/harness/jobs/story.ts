@@ -9,8 +9,8 @@ import { readCommands } from "../../../../harness/jobs/record/redis-commands.ts"
  * - `locks KEY MS [TOKEN]`, `renews KEY MS`, `unlocks KEY` and `deletes KEY` (a release without an owner check)
  * - after the lease has expired: `unlocks-late KEY`, `deletes-late KEY`, `compares-late KEY` and `looks-late KEY`
  * - a Redis command, with its reply after `->`
- * - for process 0: `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and
- *   `fault NAME TARGET MS`
+ * - for process 0: `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS`
+ *   and `fault NAME TARGET MS`
  */
 export function roundOf(round: number, story: string, { profiler } = {}) {
   // Stories refer to a Lua script by its name instead of its hash.

@@ -2,7 +2,10 @@ import { expect, test } from "vitest";
 import { startKeyspaceAudit } from "../../../../harness/lock/benchmark/audit.ts";
 import { reportKeyspaceMismatches } from "../../../../harness/lock/benchmark/failures.ts";
 
-/** Starts the keyspace audit of a lock for which a single acquire and release makes `writes` writes and leaves `keys` keys. */
+/**
+ * Starts the keyspace audit of a lock for which a single acquire and release makes `writes` writes and leaves `keys`
+ * keys.
+ */
 async function audited(single: { writes: number; keys: number }, onRead = () => {}) {
   const counts = { acquires: 0, releases: 0, writes: 0, keys: 0 };
   const cycles = (times, { writes, keys } = single) => {

@@ -69,7 +69,8 @@ describe("throughput", () => {
 
 describe("latency", () => {
   /**
-   * Sends ten requests, 10 ms apart, through one slot. The first acquire stalls until 200 ms on a fake clock, and the others take no time.
+   * Sends ten requests, 10 ms apart, through one slot. The first acquire stalls until 200 ms on a fake clock, and the
+   * others take no time.
    */
   function callThroughStall(catchUpNs, answer = { outcome: "granted", token: "t" }) {
     let nowNs = 0;

@@ -116,7 +116,8 @@ describe("an extra failure test (trial) of a lock", () => {
       });
     };
     expect(played(1_500)).toMatchObject({ findings: [], trials: [{ verdict: "held", outlivedLeases: 1 }] });
-    // A lock that aborts its job when the lease expires can never finish a longer job, so only a short job counts as lost.
+    // A lock that aborts its job when the lease expires can never finish a longer job, so only a short job counts as
+    // lost.
     const ended = [...arrival("j1", 0, 1), ...execution({ worker: 1, deliver: 5, acquire: [6, 7], lost: 1_000 })];
     const neverDone = [...ended, milestone(8_000, "gave-up")];
     expect(played(1_500, neverDone).findings).toEqual([]);

@@ -7,8 +7,8 @@ const int16 = (value) => int32(value).subarray(2);
 const [BYTEA, BIGINT, SMALLINT, INTEGER] = [17, 20, 21, 23];
 
 /**
- * Returns the timeline's text for a statement with these bound values. It is prepared in a separate batch, like a reused
- * statement.
+ * Returns the timeline's text for a statement with these bound values. It is prepared in a separate batch, like a
+ * reused statement.
  */
 function show(types, formats, values) {
   const list = (items) => Buffer.concat([int16(items.length), ...items]);

@@ -10,7 +10,9 @@ import {
   smallestSignedRankP,
 } from "../../../../harness/statistics/significance.ts";
 
-/** Computes the rank-sum p-value by its definition: enumerates every way to split the pooled values into two samples. */
+/**
+ * Computes the rank-sum p-value by its definition: enumerates every way to split the pooled values into two samples.
+ */
 function byCounting(first: readonly number[], second: readonly number[]): number {
   const pooled = [...first, ...second];
   const rank = (value: number) =>

@@ -127,10 +127,12 @@ test("a rate sweep is compared by each round's highest sustained rate, and by ea
     "b|knee|highest sustained rate|jobs/s|higher|true|0|1,0",
   ]);
   const [first, second, ...rest] = extractMetricSeries(result as never);
-  // These series have no whole-run value. Next to the change between rounds, it could make a row read "1,830 → 1,830, +9.1 %".
+  // These series have no whole-run value. Next to the change between rounds, it could make a row read "1,830 → 1,830,
+  // +9.1 %".
   expect([first.overall, second.overall]).toEqual([undefined, undefined]);
   expect(new Set(rest.map(({ group, name }) => group + name.replace(/.* at/, "")))).toEqual(new Set(["a 10/s"]));
-  // The backlog is not compared: it did not grow in two of the rounds, and a ratio to zero would read as "21,000,000 times".
+  // The backlog is not compared: it did not grow in two of the rounds, and a ratio to zero would read as "21,000,000
+  // times".
   expect(rest.map(({ metric }) => metric)).not.toContain("backlog");
   expect(rest.filter(({ gated }) => gated).map(({ metric, isCount }) => [metric, isCount])).toEqual([
     ["response.p50", false],

@@ -2,8 +2,8 @@ import { randomLcg, randomNormal } from "d3-random";
 import { type BaseAndHeadMetric, type CompareOptions, judgeMetrics } from "../../../../reports/compare/judge.ts";
 import type { MetricSeries } from "../../../../reports/compare/series.ts";
 
-// Seeded simulations of noisy machines. A family is one comparison of seven metrics. It raises a false alarm if any metric
-// changes significantly although the code is the same.
+// Seeded simulations of noisy machines. A family is one comparison of seven metrics. It raises a false alarm if any
+// metric changes significantly although the code is the same.
 export const metricNames = [
   "acquire.p50",
   "acquire.p90",
@@ -16,7 +16,10 @@ export const metricNames = [
 
 export interface Machine {
   random: () => number;
-  /** Standard deviations on a log scale. `weather` is the drift that neighbouring rounds share, and `noise` is each round's own. */
+  /**
+   * Standard deviations on a log scale. `weather` is the drift that neighbouring rounds share, and `noise` is each
+   * round's own.
+   */
   weather: number;
   noise: number;
 }

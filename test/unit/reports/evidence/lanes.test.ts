@@ -78,7 +78,8 @@ const firstNs = finding.evidence[0]?.atNs ?? 0;
 describe("faults around a finding", () => {
   it("a finding's timeline shows the faults of its own lock and round, clipped to its time range", () => {
     if (round === undefined) throw new Error("the fixture has a second round");
-    // The load starts 1 s before the finding's first event, so the pause from 1.2 s to 3.2 s begins 0.2 s after that event.
+    // The load starts 1 s before the finding's first event, so the pause from 1.2 s to 3.2 s begins 0.2 s after that
+    // event.
     round.loadStartNs = firstNs - 1e9;
     const near = faultsDuringFinding(result, finding);
     expect(near.map(({ name, worker }) => [name, worker])).toEqual([

@@ -6,7 +6,10 @@ import { crdtRegistry } from "../../../../workloads/crdts/registry.ts";
 
 export const REGIONS = ["fra", "cai", "iad"] as const;
 
-/** Loads a built-in CRDT's adapter. Importing it through Vitest is several times faster than using the loader for users' TypeScript. */
+/**
+ * Loads a built-in CRDT's adapter. Importing it through Vitest is several times faster than using the loader for users'
+ * TypeScript.
+ */
 export async function loadAdapter(name: string, options: Record<string, unknown> = {}): Promise<CrdtAdapter> {
   const entry = crdtRegistry.find((each) => each.name === name);
   if (entry === undefined) throw new Error(`There is no ${name} in the registry.`);
@@ -21,7 +24,10 @@ export interface Site {
   wall: { ms: number };
 }
 
-/** Creates one replica per region, each with its own wall clock. All replicas can reach each other unless `links` says otherwise. */
+/**
+ * Creates one replica per region, each with its own wall clock. All replicas can reach each other unless `links` says
+ * otherwise.
+ */
 export function sites(adapter: CrdtAdapter, links: (from: number, to: number) => boolean = () => true): Site[] {
   const sharedService = new Map<string, unknown>();
   const genesis = adapter.genesis?.();

@@ -12,8 +12,8 @@ import { granted, lockContext, unaborted, until } from "../../../fixtures/worklo
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../needs-redis.ts";
 
-// Tests every built-in Redis lock against the lock contract on real servers. A deliberately broken lock's intended bug is
-// not tested.
+// Tests every built-in Redis lock against the lock contract on real servers. A deliberately broken lock's intended bug
+// is not tested.
 
 const elsewhere = ["none", "none-literal", "bullmq", "mutex-server", "broken-waits-for-release"];
 const withoutLease = ["broken-wall-clock", "broken-no-ttl"];
@@ -44,7 +44,8 @@ export function testContract(isWanted: (family: string) => boolean): void {
 
     async function make(overrides: Partial<LockContext> = {}): Promise<Lock> {
       const ports = servers.slice(0, lockModule.capabilities?.nodes).map(({ port }) => port);
-      // This lock's deliberate bug is that all instances in a process share a token, so each instance gets its own identity here.
+      // This lock's deliberate bug is that all instances in a process share a token, so each instance gets its own
+      // identity here.
       const options = name === "broken-reentrant-by-process" ? { identity: `process ${open.length}` } : {};
       // Redlock's default timeout of 50 ms per node would make its tests flaky on a busy machine.
       if (name === "redlock") options.nodeTimeoutMs = 2_000;

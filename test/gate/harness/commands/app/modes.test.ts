@@ -109,7 +109,10 @@ const makeValid = (mode) => ({ ...choose(mode), ...(mode.work === "jobs" && { ef
 /** Adds a queue to a mode's valid options, because the fault `redeliver` needs jobs that the run itself adds. */
 const withQueue = (mode) => ({ ...makeValid(mode), ...(mode.work === "jobs" && { bullmq: "q" }) });
 
-/** Lists each way to follow a usage error's advice: the flag to add (or, for `--virtual`, to remove), and the resulting options. */
+/**
+ * Lists each way to follow a usage error's advice: the flag to add (or, for `--virtual`, to remove), and the resulting
+ * options.
+ */
 function listAdvised(refusal, options) {
   const lists =
     refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it with|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
@@ -133,7 +136,8 @@ function undoes(refusal, flag) {
   if (flag === "--virtual") return /--virtual|virtual time|a real run|warm processes|does not work/.test(refusal);
   const names = new RegExp(`${flag}(?![\\w-])`);
   const isRival = / both /.test(refusal) && names.test(refusal);
-  // An error that asks for another option or other values is no contradiction: it suggests removing the flag only as an alternative.
+  // An error that asks for another option or other values is no contradiction: it suggests removing the flag only as an
+  // alternative.
   return (
     isRival ||
     new RegExp(`(Leave out|Remove) ${names.source}|--virtual, or leave out ${names.source}`, "").test(refusal)

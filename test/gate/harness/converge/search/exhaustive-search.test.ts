@@ -31,8 +31,8 @@ describe("an exhaustive CRDT search", () => {
   });
 
   test("also tries more keys, decrements, deletions, data loss and partitions when its alphabet option is 'full'", () => {
-    // Each region has 21 events: 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends, restart, amnesia and
-    // one link.
+    // Each region has 21 events: 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends,
+    // restart, amnesia and one link.
     expect(whole({ depth: 1, symmetry: false, alphabet: "full" })).toMatchObject({ schedules: 1 + 63, failed: {} });
     expect(whole({ depth: 2, alphabet: "full" })).toMatchObject({ failed: {} });
   });
@@ -65,8 +65,8 @@ describe("an exhaustive CRDT search", () => {
 });
 
 /**
- * An event of a small reference model, used to count schedules by brute force. Two schedules are equivalent if they differ only by
- * swapping adjacent events of different regions, other than a message's send and its receive.
+ * An event of a small reference model, used to count schedules by brute force. Two schedules are equivalent if they
+ * differ only by swapping adjacent events of different regions, other than a message's send and its receive.
  */
 interface Event extends CandidateEvent {
   /** Sender and number of the message that is sent or received. */
@@ -116,7 +116,10 @@ function countNormal(depth: number, symmetry: boolean): number {
   return visit([], 0);
 }
 
-/** Counts the equivalence classes of schedules of this length under reordering and, with `symmetry`, renaming of regions. */
+/**
+ * Counts the equivalence classes of schedules of this length under reordering and, with `symmetry`, renaming of
+ * regions.
+ */
 function countClasses(depth: number, symmetry: boolean): number {
   const classes = new Set<string>();
   const visit = (past: readonly Event[]): void => {

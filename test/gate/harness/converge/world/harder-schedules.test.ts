@@ -37,7 +37,10 @@ function logCounter({
   });
 }
 
-/** A client-server counter. Clients upload `batch(outbox)`, and `keep` returns what stays in the outbox after a response. */
+/**
+ * A client-server counter. Clients upload `batch(outbox)`, and `keep` returns what stays in the outbox after a
+ * response.
+ */
 function engine(batch, keep = (outbox, log) => union(log, outbox).slice(log.length)) {
   const load = ({ log, outbox = [], count = 0 }, { id, index }) => ({
     apply({ amount }) {

@@ -6,7 +6,10 @@ import { search } from "../../../../unit/harness/converge/search.ts";
 const union = (ours, theirs) => [...new Set([...ours, ...theirs])];
 const show = (log) => ({ stock: log.reduce((sum, { amount }) => sum + amount, 0) });
 
-/** Clients resend a change until a response contains it. On each upload, the server flushes to disk if `isDue` returns true. */
+/**
+ * Clients resend a change until a response contains it. On each upload, the server flushes to disk if `isDue` returns
+ * true.
+ */
 function engine({ answers = "disk", shows = "memory", isDue = () => true, isPrompt = false, ...declared }) {
   const server = ({ clock }, disk) => {
     const state = { disk, memory: disk };

@@ -192,7 +192,10 @@ describe("a delta CRDT whose delta export returns nothing", () => {
 
 type Increments = ReadonlyMap<string, number>;
 
-/** A counter whose value is the sum of all increments it has seen. It returns no delta for the versions that `silentFor` selects. */
+/**
+ * A counter whose value is the sum of all increments it has seen. It returns no delta for the versions that `silentFor`
+ * selects.
+ */
 function loggedCounter(
   kinds: readonly ("delta" | "full")[],
   silentFor: "unknown versions" | "all versions",

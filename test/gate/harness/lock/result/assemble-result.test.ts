@@ -158,7 +158,8 @@ describe("a lock result's metrics", () => {
   });
 
   test("the acquire latency measured outside faults excludes a paused worker's calls, but not other workers' calls", () => {
-    // Worker 1 is paused from 2 s to 3 s, so its acquire at 2.1 s is excluded. Worker 2's acquire at 2.3 s in the control arm counts.
+    // Worker 1 is paused from 2 s to 3 s, so its acquire at 2.1 s is excluded. Worker 2's acquire at 2.3 s in the
+    // control arm counts.
     expect(lock?.acquireOutsideFaults.count).toBe(18);
     expect(control?.acquire.count).toBe(26);
     expect(control?.acquireOutsideFaults.count).toBe(24);

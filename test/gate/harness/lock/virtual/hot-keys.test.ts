@@ -17,7 +17,10 @@ const { default: lastHolderWins } = await import("../../../../fixtures/locks/kno
 const setNx = await loadWorkload<LockModule>("locks/set-nx#set-nx");
 const job = await loadWorkload<Job>("jobs#email");
 
-/** Lets workers compete for locks for one second. Timers are exact, so each hold takes 5 ms and one key allows 200 grants. */
+/**
+ * Lets workers compete for locks for one second. Timers are exact, so each hold takes 5 ms and one key allows 200
+ * grants.
+ */
 async function compete({ createLock }: LockModule, { workers = 4, keys = 1 } = {}) {
   const plan = planOf({
     workers,

@@ -145,7 +145,8 @@ test("a simulated lock run records byte-identical events for the same seed, and 
 });
 
 /**
- * A withLock-style lock that ignores the requested TTL. It sets a TTL of 800 ms when it acquires, and `renewedMs` when it renews.
+ * A withLock-style lock that ignores the requested TTL. It sets a TTL of 800 ms when it acquires, and `renewedMs` when
+ * it renews.
  */
 async function ownTtl(renews: boolean, renewedMs = 800): Promise<WorkloadModules> {
   const { Redis } = await import("ioredis");

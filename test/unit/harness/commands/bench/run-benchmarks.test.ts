@@ -37,7 +37,8 @@ test("harness bench interleaves its benchmarks, reports the time per operation, 
   expect(closed).toEqual(["b", "a"]);
   // A batch of 1,000 operations takes 1 ms, which is 1,000 ns per operation.
   expect(benchmarks[0]).toMatchObject({ name: "a", unit: "ns", p50: 1_000, ratioTo: null, goal: null });
-  // Two rounds are too few for a confidence interval. A batch yields only a mean, so there is no p99 of single operations.
+  // Two rounds are too few for a confidence interval. A batch yields only a mean, so there is no p99 of single
+  // operations.
   expect(benchmarks[1]?.ratioTo).toEqual({ name: "a", ratio: 2, range: null });
   expect(benchmarks[1]?.p99).toBe(null);
   expect(benchmarks[1]?.rounds).toHaveLength(2);

@@ -1,7 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { ReferenceModel } from "../../../../../harness/converge/world/reference-model.ts";
 
-/** Creates a reference model with two cells and room for 70 operations, so that its bitmasks span three 32-bit words. */
+/**
+ * Creates a reference model with two cells and room for 70 operations, so that its bitmasks span three 32-bit words.
+ */
 function make(): ReferenceModel {
   const truth = new ReferenceModel(2, 70, 2, 1);
   truth.begin(70, Int32Array.from([0, 0]));

@@ -97,8 +97,8 @@ interface Push {
 }
 
 /**
- * Clients upload only unconfirmed changes. A restored server has a new epoch, which makes clients resend everything. With
- * `isForgetful`, clients ignore the epoch.
+ * Clients upload only unconfirmed changes. A restored server has a new epoch, which makes clients resend everything.
+ * With `isForgetful`, clients ignore the epoch.
  */
 function epochEngine(isForgetful: boolean, network: NetworkNeeds): CrdtAdapter<Push, Push> {
   const lacking = (log: Log, other: Log) => other.filter(({ id }) => !log.some((entry) => entry.id === id));

@@ -85,7 +85,10 @@ interface Note {
   steps: readonly { wrote: Cell; before: Cell | undefined }[];
 }
 
-/** A register with a buggy undo, which restores the previous value whenever the current value equals this replica's last write. */
+/**
+ * A register with a buggy undo, which restores the previous value whenever the current value equals this replica's last
+ * write.
+ */
 function beforeImage(id: string, start: Note): Replica<Note, Note> {
   let note = start;
   const write = (value: unknown): Cell => ({ value, at: 1 + (note.cell?.at ?? 0), by: id });

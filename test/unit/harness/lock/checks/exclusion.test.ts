@@ -270,7 +270,8 @@ describe("an overlap after an expired lease", () => {
   });
 
   test("validUntil is converted to the monotonic clock when acquire returns, regardless of later clock jumps", () => {
-    // Worker 1's clock is off by an hour, and has a resolution of 1 ms. Its library promises 400 ms from when acquire returns.
+    // Worker 1's clock is off by an hour, and has a resolution of 1 ms. Its library promises 400 ms from when acquire
+    // returns.
     const claims = { wallMs: 3_600_000, validUntilMs: 3_600_400 };
     const holder = execution({ worker: 1, acquire: [0, 10, claims], release: [900] });
     expect(classes([...holder, ...execution({ worker: 2, acquire: [300, 408], release: [500] })])).toEqual([
@@ -302,7 +303,8 @@ describe("an overlap after an expired lease", () => {
     expect(finding).toMatchObject({ class: "expired hold" });
     expect(finding?.message).toContain("worker-stop had begun 1.2 s earlier, and worker 1 could not renew its lease");
     expect(classes([ready, ...first, ...second(1300), ...still("worker:2", 100)])).toEqual(["broken promise"]);
-    // Worker 1 acquires during an earlier, overlapping pause. This can happen if the end of a third pause resumed its process.
+    // Worker 1 acquires during an earlier, overlapping pause. This can happen if the end of a third pause resumed its
+    // process.
     const earlier = { id: "f0", name: "worker-stop", target: "worker:1" };
     const overlapping = [fault(1, "inject", earlier), fault(2400, "heal", earlier), ...still("worker:1", 100)];
     expect(classes([ready, ...first, ...second(1300), ...overlapping])).toEqual(["expired hold"]);
@@ -643,7 +645,8 @@ test("another worker's takeover command is not mistaken for the expired holder's
 });
 
 test("an early release is not reported if the deleted key may have been another worker's", () => {
-  // The lock does not write its tokens, and acquires its key in a transaction, so the trace does not show who owns the key.
+  // The lock does not write its tokens, and acquires its key in a transaction, so the trace does not show who owns the
+  // key.
   const overlap = [
     ...execution({ worker: 1, acquire: [0, 20, { token: "t1" }], release: [500, 505] }),
     command(10, "SET k1 first-value PX 1000"),
@@ -683,7 +686,10 @@ test("an acquire that returns after its lease has expired does not count as a se
 });
 
 const EPOCH_MS = 1_767_225_600_000;
-/** Returns the commands of a script that removes old members from a sorted set, and adds one whose score is the time of the call. */
+/**
+ * Returns the commands of a script that removes old members from a sorted set, and adds one whose score is the time of
+ * the call.
+ */
 const enter = (worker: number, atMs: number, calledMs: number) =>
   [
     `ZREMRANGEBYSCORE k1 -inf ${EPOCH_MS + calledMs - 1_000}`,

@@ -136,7 +136,10 @@ export function runOf(events: readonly HistoryEvent[], plan: Partial<LockPlan> =
   return { plan: planOf(plan), armRounds: [{ arm: armName, round: 1, events: ordered }] };
 }
 
-/** Builds an acquire that is not granted: it is refused, fails, or is indeterminate (phase `info`). Without `end`, it never returns. */
+/**
+ * Builds an acquire that is not granted: it is refused, fails, or is indeterminate (phase `info`). Without `end`, it
+ * never returns.
+ */
 export function attempt(
   number: number,
   [invoke, end]: [invoke: number, end?: number],
@@ -187,8 +190,8 @@ export function command(
 
 /**
  * Builds a key's state as read by a node's poller.
- * If `placed` is false, as in older histories, the read has no server time, and may have happened before commands that precede it in the
- * history.
+ * If `placed` is false, as in older histories, the read has no server time, and may have happened before commands that
+ * precede it in the history.
  */
 export function polled(
   atMs: number,
@@ -215,7 +218,10 @@ export function blind(atMs: number, forMs: number, node = 1): HistoryEvent {
   return event([atMs, "trace", "info", { detail: { kind: "gap", node, forNs: forMs * 1e6 } }]);
 }
 
-/** Selects one check's findings (violations, warnings and tolerated failures), and the reasons why a property is inconclusive. */
+/**
+ * Selects one check's findings (violations, warnings and tolerated failures), and the reasons why a property is
+ * inconclusive.
+ */
 export const checkNamed = (name: string, property = name) => ({
   check(run: CheckedRun) {
     const { findings, warnings, limits, checkErrors } = judgeLock(run);
@@ -273,7 +279,10 @@ export interface HoldScript extends Partial<ExecutionScript> {
   grant?: Partial<HistoryEvent>;
 }
 
-/** Builds a correct hold: worker N runs job jN with the lock value tN, from the grant to the release. Calls take no time. */
+/**
+ * Builds a correct hold: worker N runs job jN with the lock value tN, from the grant to the release. Calls take no
+ * time.
+ */
 export function hold(number: number, fromMs: number, toMs?: number, more: HoldScript = {}): HistoryEvent[] {
   const { asked = fromMs, written = asked, ttlMs = 1_000, value = `t${number}`, nodes = [1], key = "k1" } = more;
   const onNodes = (atMs: number, text: string) => nodes.map((node) => sent(number, atMs, text, { node, key }));

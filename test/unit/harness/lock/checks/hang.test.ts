@@ -63,7 +63,8 @@ test("an acquire gets one more TTL before it counts as hanging if a rival's acqu
   expect(classes([...attempt(1, [1000, 9100], { outcome: "failed" }), ...within])).toEqual(["acquire"]);
   const both = [...attempt(1, [1000]), ...attempt(2, [1100])];
   expect(found(both)[0]).toMatchObject({ class: "acquire", count: 2 });
-  // Later acquires that are within their time limit do not excuse the hangs: they cannot have held the key before they were called.
+  // Later acquires that are within their time limit do not excuse the hangs: they cannot have held the key before they
+  // were called.
   const late = Array.from({ length: 20 }, (_, index) => attempt(index + 3, [15_000]));
   expect(found([...both, ...late.flat()])[0]).toMatchObject({ class: "acquire", count: 2 });
 });

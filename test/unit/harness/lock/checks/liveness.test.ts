@@ -18,7 +18,8 @@ import {
 
 const liveness = checkNamed("liveness");
 
-// With a TTL of 1 s and a claim interval of 100 ms, a free key must be granted within 1.1 s, plus the duration of any faults.
+// With a TTL of 1 s and a claim interval of 100 ms, a free key must be granted within 1.1 s, plus the duration of any
+// faults.
 const found = (events: HistoryEvent[], plan = {}) =>
   liveness.check(runOf([milestone(0, "load-start"), ...events], plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);

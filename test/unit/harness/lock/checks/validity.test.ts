@@ -98,7 +98,8 @@ describe("a TTL that differs from the requested one", () => {
     expect(long).toMatchObject({ class: "long lease" });
     const [short] = validity.check(runOf([given("PX 15"), ...grant()], { ttlMs: 15_000 }));
     expect(short).toMatchObject({ class: "short lease" });
-    // A library's minimum TTL is not a bug. Neither is a longer TTL that the library reports itself, unless it is very long.
+    // A library's minimum TTL is not a bug. Neither is a longer TTL that the library reports itself, unless it is very
+    // long.
     expect(shortened([given("EX 30"), ...grant()])).toEqual([]);
     expect(shortened([given("EX 1000"), ...grant({ validUntilMs: 1000, wallMs: 10 })])).toEqual(["long lease"]);
   });

@@ -15,7 +15,10 @@ const scheduleWith = (count, name = "redis-pause", seed = 0) => ({
   seed,
 });
 
-/** Creates a defect collector. `behave` returns each schedule's outcome, and `see` passes a schedule to the collector, as a search does. */
+/**
+ * Creates a defect collector. `behave` returns each schedule's outcome, and `see` passes a schedule to the collector,
+ * as a search does.
+ */
 function collection(behave, { isAimed, ...options } = {}) {
   const seen = { played: 0, schedules: 0 };
   const play = async (schedule) => ++seen.played && outcomeWith({ moments, ...behave(schedule) });

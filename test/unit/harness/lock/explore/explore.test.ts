@@ -13,7 +13,10 @@ const known = {
   defect: { tag: "exclusion: broken promise", seed: 1, foundAfter: 1 },
 };
 
-/** Explores a fake lock whose schedules take 1 ms each. `behave` is called with each schedule and the number of its process. */
+/**
+ * Explores a fake lock whose schedules take 1 ms each. `behave` is called with each schedule and the number of its
+ * process.
+ */
 async function explored(behave = () => {}, { observed, ...options } = {}) {
   const processes = [];
   const start = () => {

@@ -41,8 +41,8 @@ function listed({ jobs, faults, ...settings }, usual) {
   return `- ${[[...set, ...load].join(" "), ...faults.map((fault) => serializeFault(fault).plan)].filter(Boolean).join("\n  ")}\n`;
 }
 
-// These schedules define what a lock has passed, and a generated regression test finds its defect again by a seed and a count.
-// Any change to the lists must therefore be deliberate. Update the snapshots with `vitest -u`.
+// These schedules define what a lock has passed, and a generated regression test finds its defect again by a seed and a
+// count. Any change to the lists must therefore be deliberate. Update the snapshots with `vitest -u`.
 describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   test("the schedules generated for a lock match their snapshot", async () => {
     const lock = known(name);

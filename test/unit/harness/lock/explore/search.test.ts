@@ -7,7 +7,9 @@ import { describeScheduleSteps, parseSchedule, type Schedule } from "../../../..
 import { searchForKnownDefect, searchForLockDefects } from "../../../../../harness/lock/explore/search.ts";
 import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
 
-/** Sets up a fake search whose schedules take 1 ms each. A finding with `isWarning` is reported as a warning at 300 ms. */
+/**
+ * Sets up a fake search whose schedules take 1 ms each. A finding with `isWarning` is reported as a warning at 300 ms.
+ */
 function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
   const seen = { defects: [], counts: [], played: [] };
   const outcomeOf = (schedule: Schedule) => {

@@ -25,7 +25,10 @@ const good: ExecutionScript = {
   ack: [102, 103],
   release: [104, 105],
 };
-/** Worker 2 acquires after the first holder's TTL of 1 s has expired, while that holder still believes that it has the lock. */
+/**
+ * Worker 2 acquires after the first holder's TTL of 1 s has expired, while that holder still believes that it has the
+ * lock.
+ */
 const overlong: ExecutionScript[] = [
   { ...good, effect: [1_600, 1_601], ack: [1_602, 1_603], release: [1_604] },
   {

@@ -13,7 +13,10 @@ import {
 } from "../../../../../harness/lock/matrix/schedule.ts";
 import { cellOf, lockOf, scenarioOf } from "./matrix-under-test.ts";
 
-/** Measurements from a full matrix on two cores: each scenario's load duration in ms, its weight, and the time per cell in seconds. */
+/**
+ * Measurements from a full matrix on two cores: each scenario's load duration in ms, its weight, and the time per cell
+ * in seconds.
+ */
 const MEASURED: readonly [name: string, roundMs: number, weight: number, tookS: number][] = [
   ["outage", 22_500, 0.3, 25.5],
   ["article", 6_000, 1.5, 9.7],
@@ -316,7 +319,8 @@ test("lock-scenario tests that need the same servers are spread out, and each ru
   const ordered = orderMatrixCells(cells);
   expect(new Set(ordered)).toEqual(new Set(cells));
   expect(ordered).toHaveLength(cells.length);
-  // Six locks are interleaved: each turn has one cell per lock, and after the first turn those cells have different scenarios.
+  // Six locks are interleaved: each turn has one cell per lock, and after the first turn those cells have different
+  // scenarios.
   const turn = (nth: number) => ordered.slice(nth * 6, nth * 6 + 6);
   expect(new Set(turn(3).map(({ lock }) => lock.name)).size).toBe(6);
   expect(new Set(turn(3).map((cell) => cell.scenario.name)).size).toBe(6);

@@ -15,7 +15,8 @@ const grantsAt = (...timesMs: number[]) =>
 const kill = { effects: { server: "gone" }, startNs: 1_000e6, endNs: 1_500e6 } as const;
 
 test("a lock's recovery time after a server fault ends with the first successful acquire after the longest gap", () => {
-  // The grant at 1,005 ms was already in flight when the fault began. The gap before the grant at 9 s is unrelated to the fault.
+  // The grant at 1,005 ms was already in flight when the fault began. The gap before the grant at 9 s is unrelated to
+  // the fault.
   const index = grantsAt(900, 1_005, 3_200, 3_300, 9_000);
   expect(measureRecoveryTime(kill, index)).toEqual({ grantsAgainAfterMs: 2_200 });
 });

@@ -30,8 +30,8 @@ interface Situation {
 }
 
 /**
- * Executes one delivery, or several that arrived together. Returns the steps as `op phase outcome`, with `| written` after
- * each flush. The duration of each acquire is added to `took`, on a fake clock that advances 1 ms per reading.
+ * Executes one delivery, or several that arrived together. Returns the steps as `op phase outcome`, with `| written`
+ * after each flush. The duration of each acquire is added to `took`, on a fake clock that advances 1 ms per reading.
  */
 async function steps(
   situation: Situation,
@@ -277,7 +277,10 @@ test.each([true, undefined, null, { outcome: "ok" }, { outcome: "granted" }])(
   },
 );
 
-/** Starts renewing every 100 ms with a TTL of 250 ms. `extend` returns the given outcomes in order, and then repeats the last one. */
+/**
+ * Starts renewing every 100 ms with a TTL of 250 ms. `extend` returns the given outcomes in order, and then repeats the
+ * last one.
+ */
 function renewing(...outcomes: (ExtendOutcome | Promise<ExtendOutcome>)[]) {
   const log: string[] = [];
   const start = Date.now();

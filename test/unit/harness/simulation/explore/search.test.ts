@@ -17,8 +17,8 @@ const has = ({ faults }, name, command) =>
   faults.some((fault) => fault.name === name && (!command || fault.at.command === command));
 
 /**
- * Searches a stub simulation whose runs take 1 ms each. `behave` decides each run's outcome from its schedule, options and process
- * number.
+ * Searches a stub simulation whose runs take 1 ms each. `behave` decides each run's outcome from its schedule, options
+ * and process number.
  */
 async function searched(behave = () => {}, options = {}) {
   const [orders, processes] = [[], []];

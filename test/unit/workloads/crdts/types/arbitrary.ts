@@ -11,7 +11,10 @@ import {
 } from "../../../../../workloads/crdts/types/document.ts";
 import { initialHlc, joinHlc, type Timestamp, tickHlc } from "../../../../../workloads/crdts/types/hlc.ts";
 
-/** Keys that break a map built on a plain object, and two Unicode spellings of "é" that a locale comparison treats as equal. */
+/**
+ * Keys that break a map built on a plain object, and two Unicode spellings of "é" that a locale comparison treats as
+ * equal.
+ */
 export const KEYS = ["price", "__proto__", "constructor", "", "1", "10", "\u00e9", "e\u0301"] as const;
 export const VALUES: readonly unknown[] = [1, Number.NaN, -0, undefined, null, "", [], {}, "text"];
 export const REGIONS = ["fra", "cai", "iad"] as const;

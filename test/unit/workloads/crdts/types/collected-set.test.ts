@@ -48,7 +48,8 @@ describe("the set CRDT with tombstone garbage collection", () => {
   it("does not resurrect an element when its old add arrives together with a new one", () => {
     const old = addToCollectedSet(emptyCollectedSet(), "cai", "x");
     let states = exchange([old, emptyCollectedSet(), emptyCollectedSet()]);
-    // An old snapshot that has not been delivered yet. It contains the add of x, and an add of y that no other replica has.
+    // An old snapshot that has not been delivered yet. It contains the add of x, and an add of y that no other replica
+    // has.
     const oldWithNews = mergeCollectedSets("dub", old, addToCollectedSet(emptyCollectedSet(), "dub", "y"));
     states[1] = removeFromCollectedSet(states[1] as CollectedSet, "fra", "x");
     states = exchange(exchange(states)).map(collect);

@@ -3,8 +3,8 @@ import { expect } from "vitest";
 import { deepFreeze } from "./arbitrary.ts";
 
 /**
- * Asserts that a merge is commutative, associative and idempotent, mutates none of its inputs, and returns its first argument
- * itself if the second adds nothing new. `essence` selects the part of the state that the laws apply to.
+ * Asserts that a merge is commutative, associative and idempotent, mutates none of its inputs, and returns its first
+ * argument itself if the second adds nothing new. `essence` selects the part of the state that the laws apply to.
  */
 export async function holdsTheLaws<State>(
   states: fc.Arbitrary<readonly [State, State, State]>,

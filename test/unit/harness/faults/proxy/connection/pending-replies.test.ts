@@ -4,7 +4,10 @@ import { commandKind } from "../../../../../../harness/faults/proxy/resp/command
 import { ReplyFramer, RequestFramer } from "../../../../../../harness/faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
-/** Feeds commands and RESP replies to PendingReplies. `receive` returns the command that each frame answers, or `undefined`. */
+/**
+ * Feeds commands and RESP replies to PendingReplies. `receive` returns the command that each frame answers, or
+ * `undefined`.
+ */
 function conversation() {
   const pending = new PendingReplies();
   const sent = new Map<object, string>();

@@ -11,7 +11,9 @@ export type History = readonly (HistoryEvent | false | undefined | History)[];
 export interface Setting extends JudgeOptions {
   /** The capabilities that the lock declares. */
   lock?: Record<string, unknown>;
-  /** If true, the history is from real servers, whose timestamps may be 50 ms late. By default, it is from virtual time. */
+  /**
+   * If true, the history is from real servers, whose timestamps may be 50 ms late. By default, it is from virtual time.
+   */
   real?: boolean;
   plan?: Partial<LockPlan>;
   arm?: string;
@@ -42,7 +44,10 @@ export function about(topic: RegExp, usual: Setting = {}) {
   const label = ({ kind, limit, class: name }: Finding) => (kind === "violation" ? name : `${limit ?? kind}: ${name}`);
   return {
     found,
-    /** Lists the findings: a violation as its class, and others as `warning: class` or `lost writes: class`. Empty if there are none. */
+    /**
+     * Lists the findings: a violation as its class, and others as `warning: class` or `lost writes: class`. Empty if
+     * there are none.
+     */
     said: (history: History, setting?: Setting) => found(history, setting).map(label).sort().join(", "),
     /** Returns the first finding's cause, such as `proven: sentence`, or an empty string if it has no diagnosis. */
     cause(history: History, setting?: Setting) {
