@@ -18,6 +18,7 @@ import {
   propertyStateLabel,
   propertyTableOf,
 } from "./summary/properties.ts";
+import { describeSecretVariables } from "./summary/secrets.ts";
 import { verdictWordingOf } from "./summary/verdict.ts";
 import { renderCodeAndSteps } from "./terminal/defect.ts";
 import { createTerminalStyles } from "./terminal/text.ts";
@@ -62,6 +63,7 @@ function renderDocument(result: Result, document: ReportDocument): { head: strin
     ...sections.map(renderSection),
     renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${escapeAndTruncate(warning, 600)}`)),
     `Run it again:\n\n${codeBlock(escapeAndTruncate(result.replay, 2000), "sh")}`,
+    escapeMarkdown(describeSecretVariables(result.replay) ?? ""),
   ];
   const join = (parts: readonly string[]) => parts.filter((part) => part !== "").join("\n\n");
   return { head: (result.kind === "compare" ? commentMark : "") + join(head), rest: join(rest) };

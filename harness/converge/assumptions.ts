@@ -1,7 +1,7 @@
 // Lists the conditions that a pass would rest on, but that the definition does not declare. Each makes the verdict
 // UNKNOWN.
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
-import type { Property } from "../verdict/property.ts";
+import { ASSUMPTIONS_PROPERTY, type Property } from "../verdict/property.ts";
 import type { EvidenceCounter } from "./world/coverage.ts";
 
 /** For each counter that shows a condition: the condition, and the line that declares it. */
@@ -18,7 +18,7 @@ export const VISIBLE_ACTIONS = "visible actions";
 export function listUndeclaredAssumptions({ name: arm, evidence = {}, assumptions = [] }: ConvergeCrdt): Property[] {
   const counted = Object.entries(CONDITIONS).flatMap(([counter, text]) => (counter in evidence ? text : []));
   const message = [...counted, ...assumptions, ...describeInvisibleActions(evidence)].join(" ");
-  return message === "" ? [] : [{ name: "assumptions", arm, state: "not tested", message }];
+  return message === "" ? [] : [{ name: ASSUMPTIONS_PROPERTY, arm, state: "not tested", message }];
 }
 
 /**

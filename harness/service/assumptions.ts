@@ -1,7 +1,7 @@
 // What only the program's author can know. A run whose pass would rest on one of these is UNKNOWN until the user
 // declares it.
 import { shellQuote } from "../core/config/option.ts";
-import type { Assumption, Property } from "../verdict/property.ts";
+import { ASSUMPTIONS_PROPERTY, type Assumption, type Property } from "../verdict/property.ts";
 import { type AppPlan, listSteppedFaults } from "./plan.ts";
 import { isMail } from "./providers/calls.ts";
 import type { OutsideEffect } from "./providers/stubs.ts";
@@ -75,8 +75,6 @@ export const hasKeys = ({ call, acceptsKeys }: Partial<OutsideEffect>, plan: Pic
 export const listUndeclared = (plan: Pick<AppPlan, "assume">, assumptions: readonly Assumption[]): Assumption[] => [
   ...new Map(assumptions.filter((one) => !isDeclared(plan, one)).map((one) => [one.name, one])).values(),
 ];
-
-export const ASSUMPTIONS_PROPERTY = "assumptions";
 
 /**
  * The property that keeps a run with these assumptions from passing. Its message ends with the options that settle all

@@ -2,6 +2,9 @@ import { z } from "zod";
 import { knownFindingSchema } from "./finding-key.ts";
 import { violationIncidentSchema } from "./incident.ts";
 
+/** The name of the untested property that lists the facts on which a pass would depend. */
+export const ASSUMPTIONS_PROPERTY = "assumptions";
+
 const named = {
   /** The property's name, such as `mutual exclusion`. */
   name: z.string(),

@@ -8,6 +8,7 @@ import {
   listCrashes,
 } from "../../harness/results/app-schema.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
+import { ASSUMPTIONS_PROPERTY } from "../../harness/verdict/property.ts";
 import { nameOfTrial } from "../defects/app.ts";
 import type { ReportBlock, ReportDocument, TableCell } from "../document.ts";
 import {
@@ -179,12 +180,20 @@ function overTime({ series, seriesStepMs, jobs, faults }: AppResult): Markup {
   return drawRunTimeChart([{ arm, series: "s1", label: "all workers" }], ofRound, 0);
 }
 
+/** Open assumptions are stored as an untested property, but they need the user's answer, not another test. */
+function unknownHeadline(properties: AppResult["properties"] = []): string {
+  const checks = properties.filter(({ name }) => name !== ASSUMPTIONS_PROPERTY);
+  const untested = listPropertyNamesInState("not tested", checks);
+  if (untested !== "") return `Not tested: ${untested}.`;
+  return checks.length < properties.length ? "The verdict depends on a fact that only you can confirm." : "No verdict.";
+}
+
 /** The one-line verdict of a `harness app` report. */
 export function appHeadline(result: AppResult): string {
   const { status, jobs, faults, properties, findings } = result;
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
-  if (status === "unknown") return `Not tested: ${listPropertyNamesInState("not tested", properties)}.`;
+  if (status === "unknown") return unknownHeadline(properties);
   if (isOnlyStepped(result))
     return workerHeadline(
       result.worker!,

@@ -10,6 +10,7 @@ import {
   type PropertyTable,
   propertyStateLabel,
 } from "../summary/properties.ts";
+import { describeSecretVariables } from "../summary/secrets.ts";
 import { type HtmlFragment, html, type Markup, renderHtmlFragment, sanitizeName } from "./markup.ts";
 
 interface Verdict extends VerdictWording {
@@ -37,7 +38,9 @@ export function verdictBanner(verdict: Verdict): Markup {
   const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(withNoBreakSpaces(headline))}</h1>${reason !== undefined && html`<p class="why">${renderInlineCode(withNoBreakSpaces(reason))}</p>`}${step}</div>`;
   const help =
     fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(withNoBreakSpaces(fix))}</p>`;
-  const again = replay !== undefined && html`<p class="again">Run it again</p>${copyableCommand(replay)}`;
+  const secrets = describeSecretVariables(replay ?? "");
+  const note = secrets !== undefined && html`<p class="small">${secrets}</p>`;
+  const again = replay !== undefined && html`<p class="again">Run it again</p>${copyableCommand(replay)}${note}`;
   const first = renderHtmlFragment(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
   const shown = renderHtmlFragment(picture) !== "" && html`<div class="picture">${picture}</div>`;
   return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${defects}${first}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;

@@ -10,6 +10,7 @@ import type {
 import { formatSkippedTests } from "../../harness/results/lock-tests.ts";
 import { formatAdvisedTtl } from "../../harness/results/ttl.ts";
 import { isMissingSituation } from "../../harness/verdict/needs.ts";
+import { isClosedLoop } from "../documents/closed-loop.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import {
   escapeAndTruncate,
@@ -99,8 +100,16 @@ export function lockVerdictReason(result: LockResult): string | undefined {
   return isSaid ? skipped : [statusReason, skipped].filter(Boolean).join(" ");
 }
 
-export function describeSkippedTests({ tests }: LockResult): string | undefined {
-  const skipped = formatSkippedTests(tests);
+/** Whether the user asked only for performance figures, and got them. */
+export const isPureBenchmark = ({ status, plan }: LockResult): boolean =>
+  status === "passed" && plan.profile === "none";
+
+function describeSkippedTests(result: LockResult): string | undefined {
+  const { tests = [] } = result;
+  // A benchmark's verdict already says that safety was not tested, so name only the measurements that are missing.
+  const measurements =
+    isClosedLoop(result) || result.sweep ? [] : tests.filter(({ name }) => ["latency", "throughput"].includes(name));
+  const skipped = formatSkippedTests(isPureBenchmark(result) ? measurements : tests);
   return skipped === "" ? undefined : `Skipped: ${skipped}.`;
 }
 

@@ -11,7 +11,9 @@ import type {
 } from "../document.ts";
 import { buildReportDocument } from "../documents/registry.ts";
 import { escapeAndTruncate, formatRunFolderPath } from "../format.ts";
+import { isPureBenchmark } from "../summary/lock.ts";
 import { listAssumptionsOfFailure, propertyDisplayName, propertyTableOf } from "../summary/properties.ts";
+import { describeSecretVariables } from "../summary/secrets.ts";
 import { verdictWordingOf } from "../summary/verdict.ts";
 import { renderDefects } from "./defect.ts";
 import { renderPropertyResults, unbreakable } from "./properties.ts";
@@ -59,6 +61,7 @@ function renderFailure(result: Result, document: ReportDocument, { paint, width,
   const marks = [...violated].map((name) => unbreakable(`✗ ${name}`));
   const { assumptions = [], known = [] } =
     propertyTableOf({ ...result, assumptions: listAssumptionsOfFailure(result) }) ?? {};
+  const isRerunShown = defects.some(({ replay }) => replay === result.replay);
   const remarks = [
     ...assumptions.map((text) => `Assumed: ${text}`),
     ...known.map(({ label, text }) => `${label}: ${text}`),
@@ -73,7 +76,7 @@ function renderFailure(result: Result, document: ReportDocument, { paint, width,
       wrapParagraph(marks.join("  "), width),
       renderVerdict(result, verdict, paint, width),
       renderReportBlock({ list: remarks }, paint, width),
-      renderEnding(defects.some(({ replay }) => replay === result.replay) ? {} : result, verdict, folder, paint, width),
+      renderEnding(result, verdict, folder, paint, width, isRerunShown),
     ]
       .filter((line) => line !== "")
       .join("\n"),
@@ -113,7 +116,9 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
   const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
   const verdict = verdictWordingOf(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
-  const properties = propertyTableOf(result, document);
+  // A benchmark's verdict already says that no faults were injected. The report lists each check that this leaves out.
+  const isBenchmark = result.kind === "lock" && isPureBenchmark(result);
+  const properties = propertyTableOf(isBenchmark ? { ...result, leftOut: [] } : result, document);
   return [
     paint.quiet(wrapParagraph(setting, width)),
     ...sections.filter(({ notInTerminal }) => !notInTerminal).map((section) => renderSection(section, paint, width)),
@@ -170,21 +175,27 @@ function renderVerdict(
   ].join("\n");
 }
 
-/** The fix, the command that repeats the run, and the path of the page if there is one. */
+/**
+ * The fix, the command that repeats the run, and the path of the page if there is one.
+ * @param isRerunShown whether a defect above already shows that command
+ */
 function renderEnding(
-  { replay }: Partial<Pick<Result, "replay">>,
+  { replay }: Result,
   { fix, next }: VerdictWording,
   folder: string | undefined,
   paint: TerminalStyles,
   width: number,
+  isRerunShown = false,
 ) {
+  const secrets = describeSecretVariables(replay);
   return [
     ...(fix === undefined
       ? []
       : [wrapParagraph(escapeAndTruncate(fix, 1000), width, "         ", paint.strong("Fix:     "))]),
     ...(next ? [wrapParagraph(escapeAndTruncate(next.text, 1000), width, "         ", paint.strong("Next:    "))] : []),
     ...(next?.command ? [`         ${paint.link(escapeAndTruncate(next.command, 2000))}`] : []),
-    ...(replay === undefined || next?.command ? [] : [`Rerun:   ${paint.link(escapeAndTruncate(replay, 2000))}`]),
+    ...(isRerunShown || next?.command ? [] : [`Rerun:   ${paint.link(escapeAndTruncate(replay, 2000))}`]),
+    ...(secrets === undefined ? [] : [wrapParagraph(secrets, width, "         ", "Note:    ")]),
     ...(folder === undefined
       ? []
       : [`Report:  ${paint.link(escapeAndTruncate(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),

@@ -1,8 +1,10 @@
 import { expect, it } from "vitest";
 import type { Result } from "../../../../harness/results/result-schema.ts";
+import { appHeadline } from "../../../../reports/documents/app.ts";
 import { withNoBreakSpaces } from "../../../../reports/format.ts";
 import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { exampleResults } from "../../../fixtures/results/all.ts";
+import { appResult } from "../../../fixtures/results/app-result.ts";
 
 const spoken = (name: string) => verdictWordingOf(exampleResults[name]?.() as Result);
 
@@ -30,4 +32,13 @@ it("report text joins a number to its unit or noun with a no-break space", () =>
     "39.3% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3%)",
   );
   expect(withNoBreakSpaces("worker 12 did job 3 again")).toBe("worker\u00a012 did job\u00a03 again");
+});
+
+it("an open assumption asks for the user's answer, and is not listed as an untested check", () => {
+  const headlineOf = (...names: string[]) => {
+    const properties = names.map((name) => ({ name, state: "not tested", message: "Why." }));
+    return appHeadline({ ...appResult(), status: "unknown", properties });
+  };
+  expect(headlineOf("assumptions")).toBe("The verdict depends on a fact that only you can confirm.");
+  expect(headlineOf("recovery", "assumptions")).toBe("Not tested: recovery.");
 });
