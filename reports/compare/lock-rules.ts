@@ -190,13 +190,12 @@ export const isThresholdRaised = (metric: string, thresholds: RegressionThreshol
   (userThresholdOfMetric(metric, thresholds) ?? 0) > DEFAULT_THRESHOLD;
 
 function judgeCount(
-  { name, label, phase, read, readStalled }: CountMetric,
+  { name, label, read, readStalled }: CountMetric,
   sides: BaseAndHeadMeasurements,
   thresholds: RegressionThresholds,
 ): ComparedLockMetric[] {
   const [base, head] = sides.map(read);
-  if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && bothRunsRecordedStalls(sides))))
-    return [];
+  if (!base || !head) return [];
   const threshold = userThresholdOfMetric(name, thresholds) ?? COUNT_REGRESSION_THRESHOLD;
   const change: MetricChange = {
     metric: name,

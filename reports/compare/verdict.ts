@@ -100,9 +100,11 @@ export function decideComparisonVerdict(
       statusIfUnclear(1, options),
       sentences([whyInconclusive(gated, settled ? undefined : rounds, options), left]),
     );
-  if (gated.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
+  const performance = gated.filter(({ rule }) => rule !== "count");
+  if (performance.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
   const unclear = gated.filter(({ isImprecise }) => isImprecise);
-  const tested = gated.length <= MAX_NAMED ? `Tested: ${listMetrics(gated)}.` : "The report lists the tested metrics.";
+  const tested =
+    performance.length <= MAX_NAMED ? `Tested: ${listMetrics(performance)}.` : "The report lists the tested metrics.";
   const which = unclear.length <= MAX_NAMED ? listMetrics(unclear) : plural(unclear.length, "other metric");
   const reason = unclear.length === 0 ? tested : `Too imprecise to exclude a regression: ${which}.`;
   return outcome("unchanged", "passed", sentences([reason, left]));

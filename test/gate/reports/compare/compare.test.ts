@@ -103,6 +103,8 @@ describe("comparing runs whose rounds were interleaved in pairs", () => {
         "response.p90",
         "response.p99",
         "achieved",
+        "duplicates",
+        "lost",
       ]),
     );
     const few = compared(

@@ -38,6 +38,14 @@ test("an unclear count is settled by the sum of all pairs", () => {
   expect([first.status, statusAfter(first), statusAfter(counting(45, 45))]).toEqual(["unknown", "failed", "passed"]);
 });
 
+test("an unclear count passes if no pair has any such failure", () => {
+  const failing = (count) =>
+    meteredResult({ benchmark: { failures: { count, cycles: 1_500 }, stalledCalls: { failures: count } } });
+  const first = compared(failing(0), failing(40), stored);
+  const pairs = Array(8).fill(compared(failing(0), failing(0), stored));
+  expect([first.status, settleComparison(first, pairs, stored).status]).toEqual(["unknown", "passed"]);
+});
+
 test("a failure that only a repeated head shows fails the comparison", () => {
   const broken = compared(
     withBestCase(),
