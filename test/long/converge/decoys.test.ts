@@ -8,7 +8,8 @@ import { search } from "../../fixtures/converge/search-fixture.ts";
 import { folderForTest } from "../../support/run-harness.ts";
 
 async function expectRules(fixture, decoy, plan) {
-  const { causes, crdt } = await search(fixture, decoy && { decoy, file: join(folderForTest(), "log") }, plan);
+  const logFile = fixture === "adapter-decoys" && { file: join(folderForTest(), "log") };
+  const { causes, crdt } = await search(fixture, decoy && { decoy, ...logFile }, plan);
   const rules = causes.map((failure) => {
     const { cause, fix } = diagnose(failure, crdt.regionIds) ?? {};
     const passes = failure.contrast && `passes without ${failure.contrast.event}`;
