@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import type { RedisServer } from "../redis/server.ts";
-import { isInPrivateNetwork } from "../sandbox/current.ts";
+import { isInPrivateNetwork, requireRedisLogin } from "../sandbox/current.ts";
 import type { TestServerAddress } from "../sandbox/servers/addresses.ts";
 
 const LOOPBACK = "127.0.0.1";
@@ -16,12 +16,14 @@ export async function openScratchRedis(
   supervisor: Supervisor,
   fail: (error: Error) => void,
 ): Promise<{ address: TestServerAddress; close(): Promise<void> }> {
+  const password = requireRedisLogin();
   let starting: Promise<RedisServer> | undefined;
   const start = async () => {
     const { findRedis } = await import("../redis/find.ts");
     const { startRedisServer } = await import("../redis/server.ts");
     const redis = await findRedis({ supervisor });
-    return await startRedisServer({ redis, supervisor, folder: makeSupervisedTempFolder(supervisor), name: "setup" });
+    const folder = makeSupervisedTempFolder(supervisor);
+    return await startRedisServer({ redis, supervisor, folder, name: "setup", password });
   };
   const listener = net.createServer((client) => {
     client.on("error", () => {});

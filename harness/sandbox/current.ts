@@ -25,6 +25,8 @@ export interface SandboxSettings {
   protected: readonly string[];
   /** The entries of the results folder that were there before this run. They are read-only. */
   frozen: readonly string[];
+  /** The password for a Redis that the user's programs use, if other local users can reach it. */
+  redisPassword: string;
   /** The folder of Holdfast's own code, whose calls the guard trusts. */
   distFolder: string;
 }
@@ -41,6 +43,8 @@ export const SANDBOX_FILES = {
   processes: ".processes",
   /** The user's own Redis and PostgreSQL, as `ProtectedServers`. */
   protectedServers: ".protected.json",
+  /** Exists once the guard must log the user's clients in with `redisPassword`. */
+  redisLogin: ".redis-login",
   /** One `Refusal` on each line. */
   refusals: ".refusals",
   layers: ".layers",
@@ -71,6 +75,17 @@ export const isNetworkIsolated = (): boolean => (currentSandbox()?.network ?? "h
 export function allowRunServer(endpoint: string): void {
   const folder = currentSandbox()?.folder;
   if (folder) writeFileSync(join(folder, SANDBOX_FILES.servers, encodeURIComponent(endpoint)), "");
+}
+
+/**
+ * The password for a Redis that the user's programs use. From then on, the guard logs their clients in. Undefined in a
+ * private network, which needs none, and on the machine's network, where programs may run without the guard.
+ */
+export function requireRedisLogin(): string | undefined {
+  const settings = currentSandbox();
+  if (settings?.network !== "guarded") return undefined;
+  writeFileSync(join(settings.folder, SANDBOX_FILES.redisLogin), "");
+  return settings.redisPassword;
 }
 
 /** The work that needs the machine's network or the user's trust, and is therefore done outside. */

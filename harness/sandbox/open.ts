@@ -1,5 +1,6 @@
 // The one launcher of the user's code: it starts a process of Holdfast in a new sandbox. All that this process starts
 // inherits it.
+import { randomBytes } from "node:crypto";
 import { accessSync, chmodSync, constants, copyFileSync, mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -85,6 +86,7 @@ export async function openSandbox(entry: string, policy: SandboxPolicy, supervis
       ...(hasNamespaces ? [findHome(), tmpdir(), "/tmp", ...scratchFolders] : []),
     ]),
     frozen: policy.frozen ?? [],
+    redisPassword: randomBytes(16).toString("hex"),
     distFolder: realpathSync(resolveDistFile("")),
   };
   inTemporary(() => writeFileSync(join(folder, SANDBOX_FILES.settings), JSON.stringify(settings)));

@@ -19,6 +19,7 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
+import { requireRedisLogin } from "../../sandbox/current.ts";
 import type { MovedClock } from "../../service/moved-clock.ts";
 import { inspectQueues, type KeysLeftByBaseline, type QueueInspector } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
@@ -265,8 +266,10 @@ async function openTopology(
     ...(topology !== "single" && (await canBindAddresses([sourceAddress("node:1")])) && { sourceAddress }),
   };
 
-  if (redis && topology !== "external")
-    return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName, env });
+  if (redis && topology !== "external") {
+    const context = { redis, supervisor, folder: temporaryFolder, network, primaryName, env };
+    return await startTopology[topology]({ ...context, password: requireRedisLogin() });
+  }
   return await connectExternal({
     addresses: externalServer ? [externalServer] : [],
     keyPrefix: `${runId}:`,

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net, { type AddressInfo, type Socket } from "node:net";
 import tls from "node:tls";
 import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
-import { encodeRequest } from "../../redis/encode-request.ts";
+import { encodeRequest, withoutLogin } from "../../redis/encode-request.ts";
 import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
 /**
@@ -96,11 +96,4 @@ function forwardRequests(client: Socket, server: Socket, replacements: Readonly<
     if (requests.length > 0) server.write(Buffer.concat(requests.map(encode)));
   });
   client.resume();
-}
-
-/** Removes the credentials from `HELLO 3 AUTH user password`. */
-function withoutLogin(words: string[]): string[] {
-  if (words[0]!.toUpperCase() !== "HELLO") return words;
-  const at = words.findIndex((word) => word.toUpperCase() === "AUTH");
-  return at < 0 ? words : words.toSpliced(at, 3);
 }

@@ -10,6 +10,7 @@ import { REFUSED_PORT, SANDBOX_FILES, type SandboxSettings } from "../current.ts
 import type { ProtectedServers } from "../refusal.ts";
 import type { ServerKind } from "../servers/addresses.ts";
 import { isWithin, resolveLinks } from "./files.ts";
+import { logInBeforeFirstCommand } from "./redis-login.ts";
 import { isOwnCall, listCallers, realFs, recordRefusal } from "./report.ts";
 
 const CLIENTS: Readonly<Record<ServerKind, RegExp>> = {
@@ -44,9 +45,18 @@ export function guardConnections(settings: SandboxSettings): void {
     const isLocal = target.startsWith("localhost:");
     const noted = isLocal ? read(SANDBOX_FILES.ports, String(destination.port)) : undefined;
     const bound = noted === REFUSED_PORT ? undefined : noted;
-    // `localhost` also resolves to ::1, where the same port may belong to one of the user's servers.
-    if (network !== "private" && bound === "127.0.0.1" && !net.isIPv4(String(destination.host)))
-      return { to: { host: bound, family: undefined } };
+    if (bound !== undefined && network !== "private") {
+      // `localhost` also resolves to ::1, where the same port may belong to one of the user's servers.
+      const isAmbiguous = bound === "127.0.0.1" && !net.isIPv4(String(destination.host));
+      return {
+        ...(isAmbiguous && { to: { host: bound, family: undefined } }),
+        // `connect` resets the socket's `write`, so the login is installed after it.
+        afterConnectCall() {
+          if (read(SANDBOX_FILES.redisLogin) !== undefined && !isOwnCall(listCallers(), settings))
+            logInBeforeFirstCommand(socket, settings.redisPassword);
+        },
+      };
+    }
     if (bound !== undefined || read(SANDBOX_FILES.servers, encodeURIComponent(target)) !== undefined) return undefined;
     const callers = listCallers();
     if (isOwnCall(callers, settings)) return undefined;

@@ -14,7 +14,7 @@ import type { Gateway } from "../../postgres/gateway.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
-import { isInPrivateNetwork } from "../../sandbox/current.ts";
+import { isInPrivateNetwork, requireRedisLogin } from "../../sandbox/current.ts";
 import type { ServerWatch } from "../../sandbox/servers/watch.ts";
 import { isTlsHandshake } from "../../traffic/link.ts";
 import { Databases } from "../data/data.ts";
@@ -118,6 +118,7 @@ export class Deployment {
       supervisor,
       folder: makeSupervisedTempFolder(supervisor),
       name: "redis",
+      password: requireRedisLogin(),
       env: options.redisEnv ?? {},
     });
     try {

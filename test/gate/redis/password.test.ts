@@ -6,6 +6,8 @@ import { makeSupervisedTempFolder, startSupervisor } from "../../../harness/core
 import { startRunServers } from "../../../harness/lock/run/run-servers.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
 import { test } from "../../needs-redis.ts";
+import { forbidNamespaces, harness } from "../../support/sandbox.ts";
+import { project } from "../../support/simulations/project.ts";
 
 test("a default lock run's servers refuse a client without the password", async () => {
   const runId = `redis-password-${process.pid}`;
@@ -34,3 +36,35 @@ test("a default lock run's servers refuse a client without the password", async 
     expect(await own.dbsize()).toBe(0);
   }
 });
+
+// The guard does not log in for an inline command, so the worker's own socket stands for another local user.
+const WORKER = `import { once } from "node:events";
+import { connect } from "node:net";
+import { Worker } from "bullmq";
+import { Redis } from "ioredis";
+const address = { host: process.env.REDIS_HOST, port: Number(process.env.REDIS_PORT) };
+const stranger = connect(address);
+stranger.write("DBSIZE\\r\\n");
+const [reply] = await once(stranger, "data");
+if (!String(reply).startsWith("-NOAUTH")) throw new Error("A stranger got " + reply);
+stranger.destroy();
+for (const protocol of [2, 3]) {
+  const client = new Redis({ ...address, protocol, password: "from-docker-compose" });
+  await client.dbsize();
+  client.disconnect();
+}
+const send = ({ id }) => fetch("https://api.resend.com/emails", { method: "POST", headers: { "Idempotency-Key": id } });
+new Worker("mail", async (job) => void (await send(job)), { connection: address });`;
+
+test.for([
+  ["stepped jobs", ["--only-faults", "redeliver"], "PASSED"],
+  ["timed trials", ["--faults", "none"], "The baseline without faults passed"],
+])(
+  "without namespaces, the Redis of %s refuses a stranger, but not the program's clients",
+  async ([, faults, text]) => {
+    const cwd = project({ "worker.mjs": WORKER }, ["bullmq"]);
+    const words = ["app", "--bullmq", "mail", "--workers", "1", ...faults, "--", "node", "worker.mjs"];
+    const { said } = await harness(words, cwd, forbidNamespaces());
+    expect(said).toContain(text);
+  },
+);
