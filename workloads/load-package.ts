@@ -64,7 +64,7 @@ export function locatePackage(wanted: WantedPackage, from: readonly string[] = s
       const path = specifier && resolve(require, `${specifier}${wanted.file ?? ""}`);
       if (!path) continue;
       const version = versionOf(wanted.name, path);
-      if (version && majorOf(version) === majorOf(wanted.version)) return path;
+      if (version && isAccepted(version, wanted)) return path;
       other ??= version;
     }
   }
@@ -116,7 +116,11 @@ function manifestAbove(name: string, file: string): { folder: string; manifest: 
   return undefined;
 }
 
-const majorOf = (version: string) => version.split(".")[0];
+const majorOf = (version: string): number => Number.parseInt(version, 10);
+
+function isAccepted(installed: string, { version, oldestMajor = majorOf(version) }: NeededPackage): boolean {
+  return majorOf(installed) >= oldestMajor && majorOf(installed) <= majorOf(version);
+}
 
 function message({ name, version, alias }: WantedPackage, other: string | undefined): string {
   if (other === undefined) return `${name} is not installed. Install it with: npm install ${name}@${version}`;

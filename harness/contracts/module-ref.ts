@@ -36,6 +36,8 @@ export function isBridged({ path, options }: { path: string; options?: Readonly<
 export interface NeededPackage {
   name: string;
   version: string;
+  /** The oldest major version that also works, if the workload uses nothing that has changed since. */
+  oldestMajor?: number;
   /** Another name under which npm may install it, beside another version of the same package. */
   alias?: string;
 }

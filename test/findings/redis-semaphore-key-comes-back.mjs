@@ -1,4 +1,4 @@
-// redis-semaphore 5.8.0, RedlockMutex: an in-flight renewal recreates the key after the lock is released.
+// redis-semaphore 6.0.0, RedlockMutex: an in-flight renewal recreates the key after the lock is released.
 // The renewal sets the key on every node that had lost it, without checking whether the lock was released in the
 // meantime.
 import { Redis } from "ioredis";

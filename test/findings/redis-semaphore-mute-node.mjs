@@ -1,4 +1,4 @@
-// redis-semaphore 5.8.0, RedlockMutex: one unresponsive node out of three makes acquire hang, even if acquireTimeout is
+// redis-semaphore 6.0.0, RedlockMutex: one unresponsive node out of three makes acquire hang, even if acquireTimeout is
 // set. Acquire waits for a reply from every node, and has no per-node timeout.
 import { createServer } from "node:net";
 import { Redis } from "ioredis";

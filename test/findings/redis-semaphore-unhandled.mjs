@@ -1,4 +1,4 @@
-// redis-semaphore 5.8.0: a failed renewal crashes the process, even if an onLockLost callback is set.
+// redis-semaphore 6.0.0: a failed renewal crashes the process, even if an onLockLost callback is set.
 // The renewal timer calls an async function and does not handle its rejection.
 import { Redis } from "ioredis";
 import { Mutex } from "redis-semaphore";

@@ -50,9 +50,9 @@ export type LoadWorkloads = () => Promise<WorkloadModules>;
 
 /**
  * Further packages that all simulated workers share: another installation of Holdfast, and the slow-loading node-redis
- * 3 and msgpackr (used by BullMQ).
+ * under its aliases, and msgpackr (used by BullMQ).
  */
-const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
+const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis[35]|msgpackr)[/\\]/;
 
 const host: LoaderHost = {
   isShared: (file) => isHoldfastFile(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),

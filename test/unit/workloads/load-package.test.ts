@@ -85,3 +85,14 @@ test("importPackage prefers a package's ES module build, and falls back to requi
     code: "MISSING_PACKAGE",
   });
 });
+
+test.each([
+  ["2.9.0", false],
+  ["3.0.0", true],
+  ["4.9.0", true],
+  ["5.0.0", false],
+])("if the majors 3 and 4 work, whether loadPackage accepts %s is %s", (version, isAccepted) => {
+  install("ranged-lock", { name: "ranged-lock", version });
+  const error = errorOf(() => loadPackage({ name: "ranged-lock", version: "4.2.0", oldestMajor: 3 }, from));
+  expect(error instanceof MissingPackageError).toBe(!isAccepted);
+});

@@ -11,10 +11,10 @@ import type {
   PhysicalKey,
   ReleaseOutcome,
 } from "../../../harness/contracts/lock-adapter.ts";
+import type { NeededPackage } from "../../../harness/contracts/module-ref.ts";
 import { loadPackage } from "../../load-package.ts";
 import { majorityOf } from "../quorum.ts";
 import { connectNode, isServerRefusal } from "../support.ts";
-import { npmPackages } from "./registry.ts";
 
 // Shared helpers for the adapters of npm lock libraries.
 
@@ -164,7 +164,7 @@ interface NodeRedis {
   ): NodeRedisClient;
 }
 
-/** The options with which node-redis 4 and 5 reach a node. */
+/** The options with which node-redis 4 and later reach a node. */
 export const nodeRedisOptions = ({
   host,
   port,
@@ -193,11 +193,15 @@ export const nodeRedisOptions = ({
 const CONNECT_LIMIT_MS = 2_000;
 
 /**
- * Connects a node-redis 5 client with default settings. Its command timeout applies only until a command is written, so
+ * Connects a node-redis client with default settings. Its command timeout applies only until a command is written, so
  * it waits forever for an unresponsive server.
  */
-export async function connectNodeRedis(node: LockNode, { commandTimeoutMs }: LockContext): Promise<NodeRedisClient> {
-  const { createClient } = loadPackage<NodeRedis>(npmPackages.nodeRedis5);
+export async function connectNodeRedis(
+  library: NeededPackage,
+  node: LockNode,
+  { commandTimeoutMs }: LockContext,
+): Promise<NodeRedisClient> {
+  const { createClient } = loadPackage<NodeRedis>(library);
   const client = createClient({
     ...nodeRedisOptions(node),
     ...(commandTimeoutMs === undefined ? {} : { commandOptions: { timeout: commandTimeoutMs } }),

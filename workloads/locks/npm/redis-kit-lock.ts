@@ -93,7 +93,9 @@ async function createRedisKitLock(
   const maxRetryAttempts = readRetries(name, context, DEFAULT_RETRIES);
   const { Redlock } = loadPackage<RedisKit>(npmPackages.redisKitLock);
   if (context.nodes.length === 0) throw new Error(`${name} needs at least one Redis node, but was given none`);
-  const clients = await Promise.all(context.nodes.map((node) => connectNodeRedis(node, context)));
+  const clients = await Promise.all(
+    context.nodes.map((node) => connectNodeRedis(npmPackages.nodeRedis5, node, context)),
+  );
   const log = createNodeLog();
   for (const [index, client] of clients.entries()) log.watch(index + 1, client, "eval");
   const redlock = new Redlock(clients, { maxRetryAttempts });

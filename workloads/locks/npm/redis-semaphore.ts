@@ -37,7 +37,7 @@ const semaphoreChanges: readonly ChangedDefault[] = [
 const capabilities: LockCapabilities = { renewal: "auto", fencing: "none", nodes: 1, client: "ioredis 6" };
 const redlockCapabilities: LockCapabilities = { ...capabilities, nodes: 5 };
 
-/** The adapter for the single-server `Mutex` of redis-semaphore 5.8.0. */
+/** The adapter for the single-server `Mutex` of redis-semaphore 6.0.0. */
 const redisSemaphore: LockModule = {
   capabilities,
   changedDefaults: semaphoreChanges,
@@ -55,7 +55,7 @@ const redisSemaphore: LockModule = {
 };
 
 /**
- * The adapter for `RedlockMutex` of redis-semaphore 5.8.0, on independent nodes. The library counts a failed node as a
+ * The adapter for `RedlockMutex` of redis-semaphore 6.0.0, on independent nodes. The library counts a failed node as a
  * refusal, waits for every node, and ignores how long reaching a majority took.
  */
 const redisSemaphoreRedlock: LockModule = {

@@ -7,7 +7,7 @@ export const npmPackages = {
   redlock4: { name: "redlock", version: "4.2.0", alias: "redlock4" },
   redlock5: { name: "redlock", version: "5.0.0-beta.2", alias: "redlock5" },
   sesamecareRedlock: { name: "@sesamecare-oss/redlock", version: "1.4.0" },
-  redisSemaphore: { name: "redis-semaphore", version: "5.8.0" },
+  redisSemaphore: { name: "redis-semaphore", version: "6.0.0", oldestMajor: 5 },
   redlockUniversal: { name: "redlock-universal", version: "0.8.5" },
   nodeRedisWarlock: { name: "node-redis-warlock", version: "1.0.2" },
   simpleRedisMutex: { name: "simple-redis-mutex", version: "3.0.0" },
@@ -15,7 +15,8 @@ export const npmPackages = {
   redislock: { name: "redislock", version: "1.3.0" },
   redisKitLock: { name: "@redis-kit/lock", version: "0.1.0-3" },
   murlock: { name: "murlock", version: "4.4.0" },
-  nodeRedis5: { name: "redis", version: "5.12.1" },
+  nodeRedis: { name: "redis", version: "6.4.0", oldestMajor: 5 },
+  nodeRedis5: { name: "redis", version: "5.12.1", alias: "redis5" },
   callbackRedis: { name: "redis", version: "3.1.2", alias: "redis3" },
 } as const satisfies Record<string, NeededPackage>;
 
@@ -58,13 +59,13 @@ const entries: readonly NpmEntry[] = [
   {
     name: "redis-semaphore",
     file: "redis-semaphore",
-    summary: "redis-semaphore 5.8.0, Mutex on one server, renewed by the library, with onLockLost",
+    summary: "redis-semaphore 6.0.0, Mutex on one server, renewed by the library, with onLockLost",
     library: npmPackages.redisSemaphore,
   },
   {
     name: "redis-semaphore-redlock",
     file: "redis-semaphore",
-    summary: "redis-semaphore 5.8.0, RedlockMutex on independent servers, renewed by the library, with onLockLost",
+    summary: "redis-semaphore 6.0.0, RedlockMutex on independent servers, renewed by the library, with onLockLost",
     library: npmPackages.redisSemaphore,
   },
   {

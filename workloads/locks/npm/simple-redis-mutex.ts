@@ -19,7 +19,7 @@ const capabilities: LockCapabilities = {
   renewal: "manual",
   fencing: "non-atomic",
   nodes: 1,
-  client: "redis 5",
+  client: "redis 6",
   sentinel: false,
   cluster: false,
   commandTimeout: "unsent",
@@ -46,12 +46,12 @@ const SUBSCRIBER_GRACE_MS = 1_000;
 const simpleRedisMutex: LockModule = {
   capabilities,
   changedDefaults,
-  packages: [npmPackages.simpleRedisMutex, npmPackages.nodeRedis5],
+  packages: [npmPackages.simpleRedisMutex, npmPackages.nodeRedis],
   async createLock(context) {
     readOptions("simple-redis-mutex", {}, context.options);
     const { tryLock, lock } = loadPackage<SimpleRedisMutex>(npmPackages.simpleRedisMutex);
     const node = onlyNode(context, "simple-redis-mutex");
-    const client = await connectNodeRedis(node, context);
+    const client = await connectNodeRedis(npmPackages.nodeRedis, node, context);
     const subscribers = watchDuplicates(client);
     const log = createNodeLog();
     for (const method of ["set", "pExpire"]) log.watch(1, client, method);

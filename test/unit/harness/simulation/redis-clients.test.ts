@@ -7,12 +7,13 @@ import { patchRedisClients } from "../../../../harness/simulation/node/redis-cli
 import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
 
 patchRedisClients();
-const { createClient, defineScript } = createRequire(import.meta.url)("@redis/client");
+const require = createRequire(import.meta.url);
+const { createClient, defineScript } = require("@redis/client");
 const classOf = (options?: object): unknown => createClient(options).constructor;
 
 test("clients with the same commands share a class, but not their options", () => {
   const withScript = (SCRIPT: string) => ({ scripts: { own: defineScript({ SCRIPT, NUMBER_OF_KEYS: 0 }) } });
-  const different = [undefined, { RESP: 3 }, { modules: { own: {} } }, withScript("return 1"), withScript("return 2")];
+  const different = [undefined, { RESP: 2 }, { modules: { own: {} } }, withScript("return 1"), withScript("return 2")];
   const classes = different.map(classOf);
   expect(new Set(classes).size).toBe(different.length);
   const client = createClient({ socket: { port: 2 } });
@@ -20,7 +21,8 @@ test("clients with the same commands share a class, but not their options", () =
   expect(client.options.socket.port).toBe(2);
 });
 
-test("a command that is written after a reset is reported on the next connection", async () => {
+test("a command that node-redis 5 writes after a reset is reported on the next connection", async () => {
+  const { createClient } = createRequire(require.resolve("redis5"))("@redis/client");
   const onConfusedClient = vi.fn();
   setSimulation({ time: { current: { onConfusedClient } } });
   const connections = [];

@@ -2,10 +2,12 @@ import { createRequire } from "node:module";
 import { expect, test } from "vitest";
 import { requireInProcess } from "../../../../../harness/lock/virtual/load-copies.ts";
 import { VirtualNetwork } from "../../../../../harness/simulation/net/network.ts";
+import { prepareLoader } from "../../../../../harness/simulation/scene/loader.ts";
 import { setSimulation } from "../../../../../harness/simulation/time/current-simulation.ts";
 import { VirtualProcess, VirtualTime } from "../../../../../harness/simulation/time/virtual-time.ts";
 
-test("each simulated process has its own copy of a lock library, and all share the Redis client package", () => {
+test("each simulated process has its own copy of a lock library, and all share the Redis client package", async () => {
+  await prepareLoader();
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0 });
   const [first, restarted] = [new VirtualProcess("worker:1", time), new VirtualProcess("worker:1", time)];
