@@ -1,6 +1,7 @@
 import type { FaultWithEffects, PlannedFault } from "../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import type { ServedServer, VirtualInjection } from "./models.ts";
 import type { CommandHit, NetworkFault, NetworkFaultDefinition } from "./proxy/network-fault.ts";
 
 /** The controls that faults have over a worker process. A replacement process keeps the worker's name. */
@@ -124,7 +125,15 @@ export interface ProcessFaultDefinition extends FaultWithEffects {
    * advance its clock.
    */
   leavesTtlsWritable?: boolean;
+  /** Injects the fault into real processes. */
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
+  /**
+   * How the fault is injected with `--virtual` and in searches. `same as real`, the default, calls `inject`. That works
+   * if `inject` needs only signals, and commands that the model of Redis has.
+   */
+  inVirtualTime?: "same as real" | "not simulated" | VirtualInjection;
+  /** How `testRedis()` injects a server fault into its simulated server. Absent: the fault needs a real server. */
+  inServedModel?: "same as real" | ((server: ServedServer, fault: PlannedFault) => Promise<Injection>);
 }
 
 /**

@@ -1,5 +1,5 @@
 import type { NeededCommand } from "../redis/topologies/external.ts";
-import type { FaultDefinition } from "./fault.ts";
+import type { FaultDefinition, ProcessFaultDefinition } from "./fault.ts";
 import { networkFaults } from "./proxy/network/registry.ts";
 import { clockFaults } from "./redis/clocks.ts";
 import { lostKeyFaults } from "./redis/lost-keys.ts";
@@ -9,25 +9,21 @@ import { restartFaults } from "./redis/restarts.ts";
 import { redisPause, stallFaults } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
 
-/**
- * The faults that act on Redis servers. `harness/simulation/servers/server-faults.ts` defines how each is simulated.
- */
-export const serverFaults = {
-  "redis-pause": redisPause,
+/** The faults that act on Redis servers. Their order decides what `random()` draws for a seed. */
+export const serverFaults: readonly ProcessFaultDefinition[] = [
+  redisPause,
   ...restartFaults,
-  "redis-reshard": redisReshard,
+  redisReshard,
   ...clockFaults,
   ...stallFaults,
   ...lostKeyFaults,
   ...refusalFaults,
-} satisfies Record<string, FaultDefinition>;
-
-export type ServerFaultName = keyof typeof serverFaults;
+];
 
 /** Every fault, in the order in which it is listed: network, Redis, workers. */
 export const faultRegistry: readonly FaultDefinition[] = [
   ...networkFaults,
-  ...Object.values(serverFaults),
+  ...serverFaults,
   workerStop,
   workerBlock,
   workerKill,
@@ -52,6 +48,6 @@ export function definitionOf(name: string): FaultDefinition {
  * Lists the Redis commands, such as CONFIG, that an external server must allow so that these faults can be injected.
  */
 export const commandsOfFaults = (faults: readonly { name: string }[]): NeededCommand[] =>
-  Object.values(serverFaults).flatMap(({ name, needsCommand: words }) =>
+  serverFaults.flatMap(({ name, needsCommand: words }) =>
     words && faults.some((fault) => fault.name === name) ? { by: `the fault ${name}`, words } : [],
   );

@@ -124,6 +124,8 @@ export const workerSlow = workerFault({
     await Promise.all(slowed.map((worker) => worker.setCpuLoad(threads)));
     return { heal: () => Promise.all(slowed.map((worker) => worker.setCpuLoad(0))) };
   },
+  // Code takes no virtual time, so busy threads would slow nothing down.
+  inVirtualTime: "not simulated",
 });
 
 /**

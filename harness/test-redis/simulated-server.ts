@@ -1,6 +1,5 @@
-import type { PlannedFault } from "../contracts/fault.ts";
-import type { FaultDefinition, Injection } from "../faults/fault.ts";
-import type { ServerFaultName } from "../faults/registry.ts";
+import type { FaultDefinition } from "../faults/fault.ts";
+import { serverFaults } from "../faults/registry.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import type { Login } from "../simulation/redis/commands/server.ts";
@@ -10,31 +9,10 @@ import type { Servers } from "./servers.ts";
 const NAME = "node:1";
 const VERSION = "7.0.15";
 
-const keepsData = ({ parameters }: PlannedFault) => ({ keepData: parameters.emptied === "no" });
-
-/** The faults of servers that the model can do. `as on a real server`: it needs only what the model has, too. */
-const injections: Partial<
-  Record<ServerFaultName, "as on a real server" | ((served: ServedModel, fault: PlannedFault) => Promise<Injection>)>
-> = {
-  "redis-pause": "as on a real server",
-  "redis-client-pause": "as on a real server",
-  "redis-flush": "as on a real server",
-  "redis-script-flush": "as on a real server",
-  "redis-clock": "as on a real server",
-  "redis-oom": "as on a real server",
-  "redis-read-only": "as on a real server",
-  "redis-maxclients": "as on a real server",
-  async "redis-kill"(served, fault) {
-    await served.stop();
-    return { heal: async () => served.start(keepsData(fault)) };
-  },
-  async "redis-restart"(served, fault) {
-    await served.restart(keepsData(fault));
-    return {};
-  },
-};
-
-export const MODEL_FAULTS: readonly string[] = Object.keys(injections);
+/** The server faults that the model supports. */
+export const MODEL_FAULTS: readonly string[] = serverFaults
+  .filter((fault) => fault.inServedModel)
+  .map(({ name }) => name);
 
 /** The model of Redis on a port of this process, with the real clock. */
 export async function startSimulatedServer(
@@ -51,7 +29,8 @@ export async function startSimulatedServer(
     addresses: [address],
     topology: () => (topology ??= topologyOf(served, address, login)),
     definitionOf(fault): FaultDefinition | undefined {
-      const inject = fault.group === "redis" ? injections[fault.name as ServerFaultName] : "as on a real server";
+      if (fault.group !== "redis") return fault;
+      const inject = "inServedModel" in fault ? fault.inServedModel : undefined;
       if (typeof inject === "function") return { ...fault, inject: (_, planned) => inject(served, planned) };
       return inject && fault;
     },

@@ -25,7 +25,13 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   faults: {
     summary: "Faults for --faults, with their parameters",
-    load: async () => (await import("../../faults/registry.ts")).faultRegistry,
+    // JSON omits a fault's functions. These two fields may be functions or text, and are omitted in both cases.
+    load: async () =>
+      (await import("../../faults/registry.ts")).faultRegistry.map((fault) => ({
+        ...fault,
+        inVirtualTime: undefined,
+        inServedModel: undefined,
+      })),
     text: (faults, width) => faultTexts(faults as readonly FaultDescription[], width),
   },
   profiles: {

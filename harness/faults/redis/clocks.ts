@@ -32,6 +32,8 @@ const redisClock = redisFault({
     );
     return {};
   },
+  inVirtualTime: "same as real",
+  inServedModel: "same as real",
 });
 
 /** Changes a Redis server's wall clock through libfaketime, which affects `TIME`, stream ids and TTLs. */
@@ -57,6 +59,10 @@ const redisFaketime = redisFault({
     const injectedAtNs = nowNs();
     await Promise.all(servers.map((server) => setClock(server, offsetMs, speed)));
     return { injectedAtNs, heal: () => Promise.all(servers.map((server) => setClock(server, 0, 1))) };
+  },
+  inVirtualTime(server, { parameters }) {
+    server.changeClock({ offsetMs: Number(parameters.offset), speed: Number(parameters.speed) });
+    return () => server.changeClock({ offsetMs: 0, speed: 1 });
   },
 });
 
@@ -117,7 +123,4 @@ function ageMs({ pid }: RedisServer): number {
   return Number(uptime) * 1_000 - Number(fields[19]) * 10;
 }
 
-export const clockFaults = {
-  "redis-clock": redisClock,
-  "redis-faketime": redisFaketime,
-};
+export const clockFaults = [redisClock, redisFaketime];

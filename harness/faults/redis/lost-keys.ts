@@ -1,3 +1,4 @@
+import { OUT_OF_MEMORY } from "../../redis/error-replies.ts";
 import { nowNs } from "../fault.ts";
 import { adminsOf, CONFIG, changeConfig, redisFault, whileWritable } from "./servers.ts";
 
@@ -20,6 +21,10 @@ const redisFlush = redisFault({
     await Promise.all(adminsOf(system, fault).map((admin) => whileWritable(admin, () => admin.flushall())));
     return {};
   },
+  inVirtualTime(server) {
+    server.flush();
+  },
+  inServedModel: "same as real",
 });
 
 /** SCRIPT FLUSH. EVALSHA answers NOSCRIPT until the client sends the script's text again, as after a restart. */
@@ -35,6 +40,8 @@ const redisScriptFlush = redisFault({
     await Promise.all(adminsOf(system, fault).map((admin) => admin.script("FLUSH")));
     return {};
   },
+  inVirtualTime: "same as real",
+  inServedModel: "same as real",
 });
 
 /**
@@ -71,10 +78,15 @@ const redisEviction = redisFault({
     await Promise.all(admins.map((admin) => admin.set("holdfast:eviction", "1", "PX", 1).catch(() => {})));
     return { injectedAtNs, heal: restore };
   },
+  // Before each write, the server evicts all keys with a TTL. It then still refuses the write for lack of memory.
+  inVirtualTime(server) {
+    server.evict();
+    return server.refuseCommands(({ needsMemory }) => {
+      if (!needsMemory) return undefined;
+      server.evict();
+      return OUT_OF_MEMORY;
+    });
+  },
 });
 
-export const lostKeyFaults = {
-  "redis-flush": redisFlush,
-  "redis-script-flush": redisScriptFlush,
-  "redis-eviction": redisEviction,
-};
+export const lostKeyFaults = [redisFlush, redisScriptFlush, redisEviction];

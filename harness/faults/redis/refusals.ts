@@ -3,8 +3,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
+import { OUT_OF_MEMORY, READ_ONLY } from "../../redis/error-replies.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { nowNs } from "../fault.ts";
+import type { VirtualInjection } from "../models.ts";
 import {
   adminsOf,
   CONFIG,
@@ -21,6 +23,14 @@ import {
 
 // Faults by which a running server answers writes, or new connections, with an error.
 
+const MISCONF =
+  "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. " +
+  "Commands that may modify the data set are disabled.";
+
+function refuseWrites(error: string): VirtualInjection {
+  return (server) => server.refuseCommands(({ isWrite }) => (isWrite ? error : undefined));
+}
+
 /** Lowers Redis's memory limit under the policy `noeviction`, so that it rejects commands that may need memory. */
 const redisOom = redisFault({
   name: "redis-oom",
@@ -36,6 +46,8 @@ const redisOom = redisFault({
     const restore = await changeConfig(adminsOf(system, fault), { "maxmemory-policy": "noeviction", maxmemory: "1" });
     return { heal: restore };
   },
+  inVirtualTime: (server) => server.refuseCommands(({ needsMemory }) => (needsMemory ? OUT_OF_MEMORY : undefined)),
+  inServedModel: "same as real",
 });
 
 /** Makes snapshots fail. The server then refuses writes with -MISCONF (directive `stop-writes-on-bgsave-error`). */
@@ -69,6 +81,7 @@ const redisMisconf = redisFault({
       },
     };
   },
+  inVirtualTime: refuseWrites(MISCONF),
 });
 
 /**
@@ -134,6 +147,7 @@ const redisDiskFull = redisFault({
       },
     };
   },
+  inVirtualTime: refuseWrites(MISCONF),
 });
 
 function fillDisk(path: string): void {
@@ -189,6 +203,8 @@ const redisReadOnly = redisFault({
     await Promise.all(admins.map((admin) => admin.replicaof(...NO_PRIMARY)));
     return { heal: () => Promise.all(admins.map((admin) => admin.call("REPLICAOF", "NO", "ONE"))) };
   },
+  inVirtualTime: refuseWrites(READ_ONLY),
+  inServedModel: "same as real",
 });
 
 /**
@@ -217,12 +233,8 @@ const redisMaxclients = redisFault({
     const restore = await changeConfig(adminsOf(system, fault), { maxclients });
     return { heal: restore };
   },
+  inVirtualTime: (server) => server.refuseClients(),
+  inServedModel: "same as real",
 });
 
-export const refusalFaults = {
-  "redis-oom": redisOom,
-  "redis-disk-full": redisDiskFull,
-  "redis-misconf": redisMisconf,
-  "redis-read-only": redisReadOnly,
-  "redis-maxclients": redisMaxclients,
-};
+export const refusalFaults = [redisOom, redisDiskFull, redisMisconf, redisReadOnly, redisMaxclients];

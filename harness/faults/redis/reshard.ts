@@ -44,6 +44,7 @@ export const redisReshard = redisFault({
     }
     return {};
   },
+  inVirtualTime: "not simulated",
 });
 
 async function findUsedSlots({ admin }: RedisNodeHandle, most: number): Promise<number[]> {

@@ -57,6 +57,14 @@ const redisKill = redisFault({
     await Promise.all(servers.map((server) => server.kill()));
     return { injectedAtNs, heal: () => restart(servers, fault) };
   },
+  inVirtualTime(server, fault) {
+    server.kill();
+    return () => server.restart(keepsData(fault) ? "all" : "none");
+  },
+  async inServedModel(server, fault) {
+    await server.stop();
+    return { heal: () => server.start({ keepData: keepsData(fault) }) };
+  },
 });
 
 /** Kills a server and restarts it immediately. The outage is so short that clients may notice only what it has lost. */
@@ -75,6 +83,14 @@ const redisRestart = redisFault({
     const injectedAtNs = nowNs();
     await restart(servers, fault);
     return { injectedAtNs };
+  },
+  inVirtualTime(server, fault) {
+    server.restart(keepsData(fault) ? "all" : "none");
+  },
+  async inServedModel(server, fault) {
+    await server.stop();
+    await server.start({ keepData: keepsData(fault) });
+    return {};
   },
 });
 
@@ -109,6 +125,11 @@ const redisPowerLoss = redisFault({
     await Promise.all(servers.map((server) => server.kill()));
     for (const { path, bytes } of synced) truncateSync(path, bytes);
     return { injectedAtNs, heal: () => Promise.all(servers.map(restartFromDisk)) };
+  },
+  inVirtualTime(server, { parameters }) {
+    const syncedMs = server.wallMs();
+    server.after(Number(parameters.loses), () => server.kill());
+    return () => server.restart({ ofMs: syncedMs });
   },
 });
 
@@ -184,6 +205,10 @@ const redisLoading = redisFault({
         return atNs;
       },
     };
+  },
+  inVirtualTime(server) {
+    server.restart("all");
+    return server.beginLoading();
   },
 });
 
@@ -276,6 +301,7 @@ export const redisFailover = redisFault({
     }
     return { injectedAtNs, loss, heal: () => network.clearFault(cut) };
   },
+  inVirtualTime: "same as real",
 });
 
 /** Throws unless the failover's target is currently a primary. An earlier failover may have changed the roles. */
@@ -286,10 +312,4 @@ async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name,
   if (now !== name) throw new Error(`${name} cannot fail over, because ${now} is now the primary`);
 }
 
-export const restartFaults = {
-  "redis-kill": redisKill,
-  "redis-restart": redisRestart,
-  "redis-power-loss": redisPowerLoss,
-  "redis-loading": redisLoading,
-  "redis-failover": redisFailover,
-};
+export const restartFaults = [redisKill, redisRestart, redisPowerLoss, redisLoading, redisFailover];

@@ -18,11 +18,13 @@ export const WITHOUT_CLUSTER: readonly TopologyName[] = ["single", "replicated",
  */
 export const CONFIG = ["CONFIG", "GET", "maxmemory"] as const;
 
+/** A server fault must say whether it can be simulated, because the default would be wrong for most. */
+type ServerFaultEntry = Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
+  Partial<Pick<ProcessFaultDefinition, "parameters">> &
+  Required<Pick<ProcessFaultDefinition, "inVirtualTime">>;
+
 /** Defines a Redis server fault, filling in the defaults that all such faults share. */
-export function redisFault(
-  definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
-    Partial<Pick<ProcessFaultDefinition, "parameters">>,
-): ProcessFaultDefinition {
+export function redisFault(definition: ServerFaultEntry): ProcessFaultDefinition {
   return { group: "redis", targets: ["node"], parameters: {}, ...definition };
 }
 

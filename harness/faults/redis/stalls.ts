@@ -1,4 +1,6 @@
+import { BUSY } from "../../redis/error-replies.ts";
 import { nowNs, targetsIn } from "../fault.ts";
+import type { Heal, VirtualServer } from "../models.ts";
 import { adminsOf, CONFIG, changeConfig, redisFault } from "./servers.ts";
 
 // Faults that make a server slow or unresponsive for a while. Its keys are kept, and their TTLs keep counting down.
@@ -25,6 +27,8 @@ export const redisPause = redisFault({
       },
     };
   },
+  inVirtualTime: "same as real",
+  inServedModel: "same as real",
 });
 
 /**
@@ -74,6 +78,8 @@ const redisClientPause = redisFault({
       },
     };
   },
+  inVirtualTime: pauseVirtualServer,
+  inServedModel: "same as real",
 });
 
 /**
@@ -97,6 +103,7 @@ const redisSleep = redisFault({
     sleeps.catch(() => {});
     return { injectedAtNs, heal: () => sleeps };
   },
+  inVirtualTime: pauseVirtualServer,
 });
 
 /**
@@ -160,6 +167,22 @@ const redisSlow = redisFault({
       },
     };
   },
+  inVirtualTime(server, { parameters }) {
+    let isHealed = false;
+    function stall(): void {
+      if (isHealed) return;
+      server.pause();
+      server.after(Number(parameters.takes), () => {
+        server.resume();
+        server.after(Number(parameters.every), stall);
+      });
+    }
+    stall();
+    return () => {
+      isHealed = true;
+      server.resume();
+    };
+  },
 });
 
 /** A script that never ends. It writes nothing, so SCRIPT KILL can end it. */
@@ -199,6 +222,7 @@ const redisBusy = redisFault({
       },
     };
   },
+  inVirtualTime: (server) => server.refuseCommands(() => BUSY),
 });
 
 interface Pinged {
@@ -223,9 +247,9 @@ async function isBusy(admin: Pinged): Promise<boolean> {
   }
 }
 
-export const stallFaults = {
-  "redis-client-pause": redisClientPause,
-  "redis-sleep": redisSleep,
-  "redis-slow": redisSlow,
-  "redis-busy": redisBusy,
-};
+function pauseVirtualServer(server: VirtualServer): Heal {
+  server.pause();
+  return () => server.resume();
+}
+
+export const stallFaults = [redisClientPause, redisSleep, redisSlow, redisBusy];

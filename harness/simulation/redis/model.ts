@@ -1,6 +1,7 @@
+import { LOADING, OUT_OF_MEMORY, READ_ONLY } from "../../redis/error-replies.ts";
 import { ErrorReply, type Reply, Status } from "../../redis/resp.ts";
 import { Client } from "./client.ts";
-import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
+import { commandHasFlag, Wait } from "./commands/command.ts";
 import { publish } from "./commands/pubsub.ts";
 import {
   DATABASES,

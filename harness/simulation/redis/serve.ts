@@ -106,11 +106,6 @@ export class ServedModel {
     this.port = (listener.address() as AddressInfo).port;
   }
 
-  async restart(options?: { keepData?: boolean }): Promise<void> {
-    await this.stop();
-    await this.start(options);
-  }
-
   /** Pauses the server, like SIGSTOP: it accepts connections, but answers nothing. Its clock keeps running. */
   pause(): void {
     this.#held ??= [];

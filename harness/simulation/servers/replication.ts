@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { NO_MAINTENANCE_NOTICES } from "../../contracts/lock-adapter.ts";
+import { READ_ONLY } from "../../redis/error-replies.ts";
 import { MapReply, OK, type Reply } from "../../redis/resp.ts";
-import { commandHasFlag, parseInteger, READ_ONLY, Wait } from "../redis/commands/command.ts";
+import { commandHasFlag, parseInteger, Wait } from "../redis/commands/command.ts";
 import { infoOf, NotSimulatedError, type ServerCommand } from "../redis/commands/server.ts";
 import { COMMANDS } from "../redis/commands/table.ts";
 import type { Change } from "../redis/model.ts";

@@ -5,7 +5,7 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished } from "vitest";
 import type { TraceDetail } from "../../../harness/contracts/history.ts";
 import { type Supervisor, startSupervisor } from "../../../harness/core/supervisor/parent.ts";
-import { serverFaults } from "../../../harness/faults/registry.ts";
+import { definitionOf } from "../../../harness/faults/registry.ts";
 import type { Journal, JournalEntry } from "../../../harness/history/journal.ts";
 import { startRedisCommandTrace, type TraceRecorder } from "../../../harness/lock/trace/node-trace.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
@@ -135,7 +135,7 @@ describe("tracing the commands of one Redis node", () => {
   test("the Redis command trace attributes commands that a fault sends to that fault", async () => {
     const { recorder, commands } = await trace();
     await client.set("lock:a", "t1", "PX", 60_000);
-    await serverFaults["redis-clock"].inject(
+    await definitionOf("redis-clock").inject(
       { nodes: single.nodes, topology: single, workers: [], network: undefined },
       {
         id: "f1",

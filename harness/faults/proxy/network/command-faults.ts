@@ -1,5 +1,6 @@
 import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
 import { REFERENCE_WORD, readExpiry } from "../../../redis/commands.ts";
+import { BUSY, LOADING, OUT_OF_MEMORY, READ_ONLY } from "../../../redis/error-replies.ts";
 import { globMatcher } from "../../../redis/glob.ts";
 import type { CommandWatch } from "../../fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
@@ -187,13 +188,13 @@ function errorText(given: string): string {
 
 /** The exact error messages of Redis 7, by error prefix. */
 export const redisErrors: Readonly<Record<string, string>> = {
-  READONLY: "READONLY You can't write against a read only replica.",
-  OOM: "OOM command not allowed when used memory > 'maxmemory'.",
-  LOADING: "LOADING Redis is loading the dataset in memory",
+  READONLY: READ_ONLY,
+  OOM: OUT_OF_MEMORY,
+  LOADING,
   TRYAGAIN: "TRYAGAIN Multiple keys request during rehashing of slot",
   MISCONF:
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.",
-  BUSY: "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
+  BUSY,
   CLUSTERDOWN: "CLUSTERDOWN The cluster is down",
 };
 

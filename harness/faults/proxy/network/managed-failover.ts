@@ -1,6 +1,6 @@
+import { READ_ONLY } from "../../../redis/error-replies.ts";
 import { type CommandAction, type Link, type LinkFault, networkFault, type Shaper } from "../network-fault.ts";
 import type { Command } from "../resp/command.ts";
-import { redisErrors } from "./command-faults.ts";
 
 /**
  * Simulates a managed service's failover with a single server. New connections see that server as the new primary,
@@ -39,7 +39,6 @@ export const managedFailover = networkFault({
 });
 
 const errorReply = (text: string) => Buffer.from(`-${text}\r\n`);
-const READ_ONLY = `${redisErrors.READONLY}`;
 const REFUSED: CommandAction = { kind: "answer", bytes: errorReply(READ_ONLY) };
 const UNBLOCKED = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 const ROLE = Buffer.from("*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$9\r\nconnected\r\n:0\r\n");

@@ -107,10 +107,6 @@ export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS)
   return exists(fullName) ? hasFlag(fullName, flag) : OTHER_FLAGS[flag].test(fullName);
 }
 
-export const READ_ONLY = "READONLY You can't write against a read only replica.";
-export const LOADING = "LOADING Redis is loading the dataset in memory";
-export const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
-
 /** Ends the command with an error of the kind ERR. */
 export function fail(message: string): never {
   throw new ErrorReply(`ERR ${message}`);

@@ -1,9 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../harness/contracts/search-faults.ts";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { formatFaults, readParameter } from "../../../../harness/faults/plan-language/parse.ts";
 import { faultProfiles } from "../../../../harness/faults/profiles.ts";
-import { faultNamed, faultRegistry, serverFaults } from "../../../../harness/faults/registry.ts";
+import { faultNamed, faultRegistry } from "../../../../harness/faults/registry.ts";
+import { POSTGRES_RESTART } from "../../../../harness/postgres/faults.ts";
 import { demonstrations } from "../../../soak/shown/demonstrations.ts";
 
 const counts = { nodes: 5, workers: 4, sentinels: 3 };
@@ -21,8 +23,9 @@ test("fault names, aliases and profile names are all unique", () => {
   expect(names.filter((name) => others.includes(name))).toEqual([]);
 });
 
-test("each server fault is exported under its own name", () => {
-  expect(Object.values(serverFaults).map(({ name }) => name)).toEqual(Object.keys(serverFaults));
+test.each(COMMAND_FAULTS)("the search's %s is a fault of plans too, unless its entry says otherwise", (name) => {
+  const isInPlans = faultNamed(name.split("(")[0]) !== undefined || name === POSTGRES_RESTART.name;
+  expect(isInPlans).toBe(!SEARCH_FAULTS[name].isOnlyInSearch);
 });
 
 test("every registered fault has a demonstration in test/soak/shown/demonstrations.ts", () => {

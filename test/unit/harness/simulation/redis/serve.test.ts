@@ -35,9 +35,11 @@ test("restarting simulated Redis drops scripts, and drops keys and functions onl
   await redis.function("LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)");
   await redis.set("k", "a");
   const state = () => Promise.all([redis.get("k"), redis.script("EXISTS", sha), redis.fcall("f", 0).catch(String)]);
-  await served.restart();
+  await served.stop();
+  await served.start();
   expect(await state()).toEqual(["a", [0], 1]);
-  await served.restart({ keepData: false });
+  await served.stop();
+  await served.start({ keepData: false });
   expect(await state()).toEqual([null, [0], "ReplyError: ERR Function not found"]);
 });
 
