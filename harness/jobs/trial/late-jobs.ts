@@ -1,11 +1,15 @@
 // Distinguishes late jobs from lost ones. Before a job is reported as lost, the workers are restarted with their clocks
 // further and further ahead.
 
+import { keyPattern } from "../../redis/commands.ts";
 import { waitUntil } from "../../service/clock.ts";
 import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../service/clock-jumps.ts";
+import type { HeldLock } from "../../service/record/activity.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { missingJobWaitMs, readQueueSizes } from "./progress.ts";
 import { msToNs, nsToMs, type TimeControl, type TrialTestbed } from "./testbed.ts";
+
+const HOUR_MS = 3_600_000;
 
 interface LateJobOptions {
   healedNs: number;
@@ -80,4 +84,23 @@ export async function waitForLateJobs(
   }
   await testbed.catchUp();
   recorder.mark("waited-longer", { elapsedMs: elapsedMs(), obstacle, storedIn: (await listStored()).slice(0, 3) });
+}
+
+/**
+ * Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with
+ * false if no job is waiting for a timeout.
+ */
+export async function ageRedisDataByOneHour(testbed: TrialTestbed, left: readonly string[]): Promise<boolean> {
+  const { expected, recorder, activity, stored } = testbed;
+  if (expected.queue === "hidden") return false;
+  const nowNs = recorder.now();
+  const endsWithinHour = ({ untilNs }: HeldLock) => untilNs > nowNs && untilNs < nowNs + msToNs(HOUR_MS);
+  const abandoned = activity.heldLocks().filter((lock) => endsWithinHour(lock) && !testbed.isRunning(lock));
+  const sets = await stored.keptUntilLater(left).catch(() => []);
+  const kept = [...sets, ...new Set(abandoned.map(({ key }) => keyPattern(key)))];
+  if (kept.length === 0) return false;
+  testbed.show("letting an hour pass in Redis");
+  recorder.mark("hour-passed", { kept });
+  await testbed.restartWorkers(() => stored.letAnHourPass(sets));
+  return true;
 }

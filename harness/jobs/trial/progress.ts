@@ -128,3 +128,6 @@ export async function waitForJobs(testbed: TrialTestbed, wait: JobWaitOptions): 
   await waitUntil(clock, hasEnded);
   return end;
 }
+
+/** Whether Holdfast is the program's HTTP client, and still waits for a response. */
+export const hasPendingRequests = ({ load }: TrialTestbed): boolean => load.isClient() && load.pending() > 0;

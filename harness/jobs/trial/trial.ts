@@ -1,9 +1,10 @@
 import { waitUntil } from "../../service/clock.ts";
 import { probePassed } from "../judge/recovery.ts";
-import { type RecoveryOptions, testRecovery } from "./healing.ts";
+import { testRecovery } from "./healing.ts";
 import { submitJobsUntilRecovered } from "./probe.ts";
 import { holdsJobLock, missingJobWaitMs } from "./progress.ts";
 import { recoveryBoundMs } from "./recovery-bound.ts";
+import type { RecoveryOptions } from "./recovery-options.ts";
 import { createsOwnJobs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
 export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
