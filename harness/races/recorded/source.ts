@@ -34,11 +34,12 @@ import {
   TestSqlTracker,
 } from "./diagnosis.ts";
 import { describeOriginalTestRequest, isReadMethod, type RecordedRequest } from "./distinct.ts";
+import { sendAgain, toRequestInit } from "./exchange-io.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
 import { restoreRecordedHost } from "./headers.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { addPrefix, findPathPrefix } from "./path-prefix.ts";
-import { Recorder, toRequestInit } from "./recorder.ts";
+import { Recorder } from "./recorder.ts";
 import { RouteNames } from "./route-names.ts";
 import { scanSourceForUrlPaths, type UrlPathsInSource } from "./source-paths.ts";
 
@@ -287,7 +288,7 @@ export class RecordedRequestSource implements ActionSource {
     );
     isRecording = false;
     if (this.outlines.length === 0) {
-      const findPrefix = () => findPathPrefix(recorder.notFound, prefixes, (request) => recorder.sendAgain(request));
+      const findPrefix = () => findPathPrefix(recorder.notFound, prefixes, (request) => sendAgain(deployment, request));
       if (!enough.signal.aborted) this.reasonToRunAgain = await this.adaptations.adaptTo(facts, findPrefix);
       if (this.reasonToRunAgain) return recorder;
       for (const sentence of describeAssumptions(facts)) this.tell(sentence);
