@@ -17,7 +17,7 @@ export async function commandsPage(): Promise<string> {
   return page(
     "Commands",
     "Each option can be a flag, an environment variable or a [configuration key](../configuration.md): `--job-time`, " +
-      "`HARNESS_JOB_TIME` or `jobTime`. A row names only a variable that does not follow this rule. " +
+      "`HARNESS_JOB_TIME` or `jobTime`. If a variable has another name, its row says so. " +
       "`harness COMMAND --help-all` prints the same options, with examples.",
     [common(), ...sections],
   );
@@ -43,7 +43,7 @@ function section(summary: string, command: Command, described: DescribedOptions)
             ]),
           ),
         ]),
-    ...(own.length === 0 ? [] : [optionTable(own.map(optionRow).map((row) => referToFirst(row, name, described)))]),
+    ...describeOptions(own.map(optionRow), name, described),
     ...(name === "app" ? [modesSection()] : []),
   ].join("\n\n");
 }
@@ -71,12 +71,19 @@ function optionRow([key, option]: readonly [string, OptionMetadata]): Row {
   ];
 }
 
-/** Replaces a description with a link, if an earlier command has the same option. */
-function referToFirst(row: Row, command: string, described: DescribedOptions): Row {
-  const first = described.get(row.join());
-  if (first !== undefined) return [row[0], `See [${first}](#harness-${first})`];
-  described.set(row.join(), command);
-  return row;
+/** A table of a command's options. Those that an earlier command also has are only named, with a link to that command. */
+function describeOptions(rows: readonly Row[], command: string, described: DescribedOptions): string[] {
+  const byCommand = Map.groupBy(rows, (row) => described.getOrInsert(row.join(), command));
+  const own = byCommand.get(command);
+  byCommand.delete(command);
+  const shared = [...byCommand].map(([first, same]) => {
+    const flags = same.map(([flag]) => flag.replace(/ .*/, "`")).join(", ");
+    return `${flags} (see [${first}](#harness-${first}))`;
+  });
+  return [
+    ...(own ? [optionTable(own)] : []),
+    ...(shared.length > 0 ? [`\`harness ${command}\` also takes ${shared.join(", and ")}.`] : []),
+  ];
 }
 
 function defaultOf({ default: preset, whenAbsent, boolean }: OptionMetadata): string {

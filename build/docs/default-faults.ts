@@ -108,7 +108,7 @@ export function defaultFaultsSection(): string {
   });
   return [
     "## Default faults of `harness app`",
-    "`--only-faults` and `--skip-faults` take these names, and [more with `--virtual`](commands.md#modes). [The table of situations](app.md#situations) explains stepped and timed tests.",
+    "`harness app` injects these faults by default. Select them by name with `--only-faults` or `--skip-faults`, which take [more names with `--virtual`](commands.md#modes). A [stepped test](app.md#situations) runs one job, and a timed test runs many.",
     table(["fault", "tested", "effect in a real run", "cause in production"], rows),
   ].join("\n\n");
 }

@@ -17,8 +17,11 @@ const USUAL_TARGETS: Record<string, string[]> = {
 export function faultsPage(): string {
   return page(
     "Faults",
-    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. A `node` is a Redis server, and a `link` is the network path between one client and one node. Unless an entry says otherwise, a network fault can target a `link`, a `node` or a `client`, a Redis fault a `node`, and a worker fault a `worker`. Instantaneous faults take no duration (`for=`). " +
-      "Redis faults require a server that Holdfast starts, unless their entry mentions `--allow-faults-on-external`.",
+    [
+      "This page lists the faults for `--faults`, with their parameters. [The fault language](fault-language.md) explains how to time a fault.",
+      "`target=` chooses where a fault hits. A network fault can hit a `node` (a Redis server), a `client`, or the `link` between the two. A Redis fault hits a `node`, and a worker fault hits a `worker`.",
+      "An instantaneous fault takes no `for=`. Redis faults need a server that Holdfast starts, unless their entry mentions `--allow-faults-on-external`.",
+    ].join("\n\n"),
     [
       ...Object.entries(groups).map(([group, title]) =>
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
@@ -38,9 +41,9 @@ function searchFaultsSection(): string {
       .join(", ");
   return [
     "## Faults in a simulation",
-    "A search chooses each fault's moment and duration, but a name means what it means in a plan. `harness explore FILE` injects " +
-      `${list(({ isOptional }) => !isOptional)}. \`--faults\` and \`defineSimulation\` can also name ${list(({ isOptional }) => isOptional)}.`,
-    "These faults exist only in searches:",
+    `A simulation's search chooses when each fault starts, and how long it lasts. By default, \`harness explore FILE\` injects ${list(({ isOptional }) => !isOptional)}.`,
+    `To inject others, name them in \`--faults\` or \`defineSimulation\`: ${list(({ isOptional }) => isOptional)}.`,
+    "Only a search can inject the following faults, so you cannot give them a time. A finding describes them like this:",
     definitions(
       COMMAND_FAULTS.filter((name) => SEARCH_FAULTS[name].isOnlyInSearch).map((name) => [
         name,

@@ -19,10 +19,10 @@ export function modesSection(): string {
   const { workers } = REUSED_PROCESSES_MODE.defaults;
   return [
     "### Modes",
-    "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
-      "`--dry-run` prints the selected mode. A mode rejects the options that are only for another, and has its own defaults:",
+    "`harness app` has four modes: it tests either [jobs](app.md) or the requests (_actions_) of a [race test](scenarios.md), on real processes or in virtual time. " +
+      "`--dry-run` prints the selected mode. Each mode rejects the options of the others, and has its own defaults:",
     table(["mode", "selected by", "`--workers`", "`--jobs`"], overview),
-    `For the worker test, and with only the \`redeliver\` fault, the default is ${code(`--workers ${workers}`)}.`,
+    `The [worker test](app.md#the-worker-test), and a run with only the \`redeliver\` fault, default to ${code(`--workers ${workers}`)}.`,
     ...APP_RUN_MODES.map(describeMode),
   ].join("\n\n");
 }

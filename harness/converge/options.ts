@@ -94,7 +94,7 @@ export const convergeOptions = {
     type: regions,
     examples: ["3", "cairo,frankfurt"],
     whenAbsent: `2 to 5, different in each schedule; ${convergeDefaults.exhaustiveRegions} with --exhaustive`,
-    summary: "Number of replicas, or their names",
+    summary: `Number of replicas, up to ${convergeBounds.regions.max}, or their names`,
   }),
   zoo: flag({
     group: tested,

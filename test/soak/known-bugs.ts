@@ -6,7 +6,7 @@ import { type ConvergeFailure, convergeResultSchema } from "../../harness/result
 const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/known-bugs");
 
-/** One row of the table of earlier library versions in docs/defects.md. */
+/** One row of the table of earlier library versions in test/findings/README.md. */
 interface KnownBug {
   affected: string;
   mended: string;

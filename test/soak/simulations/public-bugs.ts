@@ -18,7 +18,7 @@ interface Bug {
   simulation?: string;
 }
 
-/** The bugs that docs/defects.md lists for simulations. */
+/** The bugs that docs/defects.md and test/findings/README.md list for simulations. */
 const BUGS: readonly Bug[] = [
   { name: "rate-limit-redis", affected: "3.0.2", fixed: "3.1.0", beside: ["ioredis@4"] },
   { name: "ioredis", affected: "4.28.3", fixed: "4.28.5", beside: [] },
