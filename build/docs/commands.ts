@@ -71,7 +71,7 @@ function optionRow([key, option]: readonly [string, OptionMetadata]): Row {
   ];
 }
 
-/** A table of a command's options. Those that an earlier command also has are only named, with a link to that command. */
+/** A table of a command's options. Those that an earlier command also has are only named, with a link to it. */
 function describeOptions(rows: readonly Row[], command: string, described: DescribedOptions): string[] {
   const byCommand = Map.groupBy(rows, (row) => described.getOrInsert(row.join(), command));
   const own = byCommand.get(command);

@@ -8,7 +8,7 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "--bullmq or --start alone runs the worker test. A check or an effect option adds the outages. Your program runs in a sandbox, with its own Redis, with its own PostgreSQL if you add --postgres, and with a stub for every outside host.",
+  note: "To test a queue worker, pass --bullmq or --start. To also test outages under load, add --effect or --check. Your program runs in a sandbox, with its own Redis, with its own PostgreSQL if you add --postgres, and with a stub for every outside host.",
   modes: APP_RUN_MODES.map((mode) => [mode.name, `${mode.summary} (${describeFlagsSelectingMode(mode)})`]),
   positionals: [
     {

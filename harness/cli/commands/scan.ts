@@ -8,7 +8,7 @@ import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "scan",
-  note: "It writes nothing, and starts none of your scripts. A lock module is loaded only in the sandbox.",
+  note: "The scan writes nothing, and starts none of your scripts. A lock module is loaded only in the sandbox.",
   positionals: [{ name: "DIR", summary: "The project's folder. Default: this folder" }],
   options: { all: flag({ group: "Output", summary: "List everything, not only the first three of each kind" }) },
   examples: [
