@@ -90,16 +90,17 @@ export function requireDeclarations(plan: Pick<AppPlan, "assume">, assumptions: 
 }
 
 /**
- * The property that keeps a run from passing beside a warning that may hide harm. @param subject names the warning in
- * `--assume`
+ * The property that keeps a run from passing beside a warning that may hide harm.
+ * @param subject names the warning in `--assume`
  */
 export function requireHarmless(
   plan: Pick<AppPlan, "assume">,
   subject: string,
+  doubt = "The warning about this may hide harm that the run could not judge. Fix its cause.",
 ): Extract<Property, { state: "not tested" }>[] {
   const assumption = assumeHarmless(subject);
   if (isDeclared(plan, assumption)) return [];
-  const message = `The warning about this may hide harm that the run could not judge. Fix its cause or, if it is harmless, add:\n  ${assumption.override}`;
+  const message = `${doubt} If it is harmless, add:\n  ${assumption.override}`;
   return [{ name: subject, state: "not tested", message }];
 }
 

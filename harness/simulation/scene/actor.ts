@@ -35,6 +35,8 @@ export class Actor implements InjectedWorker {
   readonly number: number;
   /** The process's listening ports, each with its connection handler. */
   readonly ports = new Map<number, ConnectionAcceptor>();
+  /** Every port on which the process has listened, even before a restart. */
+  readonly servedPorts = new Set<number>();
   readonly isSpared: boolean;
   readonly graceMs: number;
   restarts: boolean;
@@ -107,6 +109,7 @@ export class Actor implements InjectedWorker {
           if (!isCurrent()) return;
           if (this.isStarting) this.readyAtMs = this.stage.nowMs();
           this.isStarting = false;
+          this.servedPorts.add(port);
           if (accept) this.ports.set(port, accept);
           else this.ports.delete(port);
           this.events.listens(this);

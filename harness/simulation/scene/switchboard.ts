@@ -46,6 +46,8 @@ export class Switchboard {
   joinsAddresses = false;
   /** Builds the error message's advice on how to stub an unknown host. */
   adviseStub = adviseStub;
+  /** The loopback ports that have refused a process, because nothing listened there at the time. */
+  private readonly closedPorts = new Set<number>();
   private readonly turns = new Map<string, number>();
   /** The address that each process has used for the default Redis server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
@@ -103,12 +105,23 @@ export class Switchboard {
     if (named.length > 0) return to(this.pickRoundRobin(host, named, port));
     const isLocal = LOOPBACK_HOST.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
+    if (isLocal && isNoRedis && !local) this.noteClosedPort(from, port);
     if (local || (isLocal && isNoRedis))
       return to(local, { isToItself: from?.ports.has(port) === true, isToReceiver: this.receiverPorts.has(port) });
     if (port === POSTGRES_PORT && this.postgresPortOutages > 0 && from?.isSpared === false) return undefined;
     this.redisHosts.add(host);
     if (REDIS_PORTS.has(port)) return toRedis();
     return (client) => this.routeByProtocol(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);
+  }
+
+  /** The loopback addresses to which a process sent HTTP, although no part of the simulation ever listened there. */
+  listMissingServers(): string[] {
+    const isServed = (port: number) => this.ownPorts.has(port) || this.actors.some((one) => one.servedPorts.has(port));
+    return [...this.closedPorts].filter((port) => !isServed(port)).map((port) => `localhost:${port}`);
+  }
+
+  private noteClosedPort(from: Actor | undefined, port: number): void {
+    if (from && port > 0) this.closedPorts.add(port);
   }
 
   private listenerAt(port: number, from: Actor | undefined): ConnectionAcceptor | undefined {
@@ -186,6 +199,7 @@ export class Switchboard {
       // If the client speaks a protocol that is simulated, its server is just down, as after a kill. Otherwise the
       // destination is unsupported.
       const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
+      if (isDown && isHttp(bytes)) this.noteClosedPort(from, port);
       if (!isDown)
         this.escaped(
           notSimulated(

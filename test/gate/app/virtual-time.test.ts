@@ -41,6 +41,22 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(result.properties).toContainEqual(expect.objectContaining({ name: "waiting jobs", state: "not tested" }));
   });
 
+  test("a swallowed request to a local server that is not simulated is not tested, unless it is harmless", async () => {
+    const { cwd, app } = project();
+    writeFileSync(
+      join(cwd, "texts.mjs"),
+      `import { createServer } from "node:http";
+      const text = () => fetch("http://localhost:9099/sms", { method: "POST" }).catch(() => {});
+      createServer((_, response) => text().then(() => response.end())).listen(process.env.PORT);`,
+    );
+    const listUntested = async (...options) => {
+      const { result } = await app("--request", "GET /", "--faults", "none", ...options, "--", "node", "texts.mjs");
+      return result.properties.filter(({ state }) => state === "not tested").map(({ name }) => name);
+    };
+    expect(await listUntested()).toContain("localhost:9099");
+    expect(await listUntested("--assume", "harmless=localhost:9099")).not.toContain("localhost:9099");
+  });
+
   test("runs a pnpm workspace package in its own folder, both in the simulation and in a replay on real processes", async () => {
     const { cwd, harness, app } = project();
     mkdirSync(join(cwd, "api"));

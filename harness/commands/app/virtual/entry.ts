@@ -5,6 +5,7 @@ import { expandSecretPlaceholders } from "../../../core/config/secret-variables.
 import { chooseStartMs } from "../../../jobs/virtual/tick-faults.ts";
 import { runVirtualTrial } from "../../../jobs/virtual/trial.ts";
 import { runScenarioTrial } from "../../../races/virtual/run-trial.ts";
+import { requireHarmless } from "../../../service/assumptions.ts";
 import { type AppPlan, findTimetable } from "../../../service/plan.ts";
 import { notVirtual } from "../../../service/virtual/refusal.ts";
 import type { AppDriver, AppInVirtualTime, AppPlace } from "../../../simulation/scene/app-driver.ts";
@@ -28,11 +29,20 @@ function findStart(plan: AppPlan): { start?: Date } {
   return timetable ? { start: new Date(chooseStartMs(plan, timetable)) } : {};
 }
 
-const runTrialOf: AppDriver["simulateApp"] = (sim, given, place) => {
+/** A call that the simulation refused may be an effect in production, even if the program ignores the error. */
+function doubtMissingServers(plan: AppPlan, { switchboard, remarks }: AppPlace["scene"]): void {
+  for (const address of switchboard.listMissingServers()) {
+    const doubt = `The program sent a request to ${address}, which does not exist in the simulation. Give it a stub, or the address {effects}.`;
+    remarks.untested = [...(remarks.untested ?? []), ...requireHarmless(plan, address, doubt)];
+  }
+}
+
+const runTrialOf: AppDriver["simulateApp"] = async (sim, given, place) => {
   const { plan, folder } = readGiven(given, place);
   if (plan.tests !== undefined) throw notVirtual("--tests");
   const runTrial = plan.scenario === undefined ? runVirtualTrial : runScenarioTrial;
-  return runTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
+  await runTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
+  doubtMissingServers(plan, place.scene);
 };
 
 export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
