@@ -30,10 +30,10 @@ export interface WorkerAssignment {
   /** How the worker marks its connections, so that the fault proxy knows whose they are. */
   mark?: ProxyClientIdentity;
   /**
-   * The configuration of a second job handler in the same process, which skips the "already done?" check for
-   * comparison. It uses the same lock, with its own queue and logs.
+   * The other job handlers that run in the same process, for comparison. Each has its own queue and logs, and uses
+   * either the same lock or none.
    */
-  plainHandler?: WorkerAssignment | undefined;
+  companions?: readonly WorkerAssignment[] | undefined;
   /** Set in a long run, whose workers keep their process and modules from round to round, and perhaps their lock. */
   longRun?: { keepsLock: boolean } | undefined;
 }

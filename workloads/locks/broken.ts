@@ -1,5 +1,4 @@
 import { hostname } from "node:os";
-import { z } from "zod";
 import type { Lock, LockCapabilities, LockContext, LockModule } from "../../harness/contracts/lock-adapter.ts";
 import { connectRedlockNode, gatherVotes, majorityOf, outcomeOf, type RedlockNode, type Vote } from "./quorum.ts";
 import { capabilities, createSetNx, type SetNx } from "./set-nx.ts";
@@ -11,6 +10,7 @@ import {
   onlyNode,
   readOptions,
   type Scripts,
+  text,
   updateError,
 } from "./support.ts";
 
@@ -146,7 +146,7 @@ export default {
   "broken-renewal-outlives-release": broken({
     capabilities: { renewal: "auto" },
     wrong({ context, client, redisKey, setNx }) {
-      const shape = { renewEveryMs: milliseconds.optional() };
+      const shape = { renewEveryMs: milliseconds };
       const { renewEveryMs } = readOptions("broken-renewal-outlives-release", shape, context.options);
       const timers = new Set<NodeJS.Timeout>();
       function renewUntilGone(key: string, ttlMs: number): void {
@@ -188,7 +188,7 @@ return 1`,
       },
     },
     wrong({ context, client, redisKey }) {
-      const shape = { identity: z.string().optional() };
+      const shape = { identity: text };
       const { identity = `${hostname()}:${process.pid}` } = readOptions(
         "broken-reentrant-by-process",
         shape,

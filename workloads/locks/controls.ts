@@ -1,9 +1,8 @@
 import { once } from "node:events";
 import { createConnection } from "node:net";
-import { z } from "zod";
 import type { LockCapabilities, LockModule, LostListener } from "../../harness/contracts/lock-adapter.ts";
 import { MUTEX_SERVER, type MutexReply, type MutexRequest } from "../../harness/contracts/mutex-server.ts";
-import { readOptions } from "./support.ts";
+import { readOptions, text } from "./support.ts";
 
 const noneCapabilities: LockCapabilities = {
   renewal: "none",
@@ -51,7 +50,11 @@ type Ask = { ask: "acquire"; key: string } | { ask: "release"; key: string; toke
 const mutexServer: LockModule = {
   capabilities,
   async createLock({ options }) {
-    const { address } = readOptions(MUTEX_SERVER, { address: z.string().regex(/^[\d.]+:\d+$/) }, options);
+    const { address = "" } = readOptions(MUTEX_SERVER, { address: text }, options);
+    if (!/^[\d.]+:\d+$/.test(address)) {
+      const message = `options of ${MUTEX_SERVER}: address: expected an IP address and a port.`;
+      throw Object.assign(new Error(message), { code: "BAD_OPTIONS" });
+    }
     const [host, port] = address.split(":") as [string, string];
     const socket = createConnection({ host, port: Number(port), noDelay: true });
     await once(socket, "connect");

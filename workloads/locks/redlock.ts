@@ -1,5 +1,4 @@
 import { performance } from "node:perf_hooks";
-import { z } from "zod";
 import type {
   AcquireOutcome,
   LockCapabilities,
@@ -16,17 +15,17 @@ import {
   type Vote,
   validityMs,
 } from "./quorum.ts";
-import { milliseconds, newToken, readOptions } from "./support.ts";
+import { count, milliseconds, newToken, readOptions } from "./support.ts";
 
 const capabilities: LockCapabilities = { renewal: "manual", fencing: "none", nodes: 5, client: "ioredis 6" };
 
 const optionShape = {
   /** Time limit for one command on one node, ms. */
-  nodeTimeoutMs: milliseconds.optional(),
+  nodeTimeoutMs: milliseconds,
   /** How many times a failed acquire is retried. */
-  retries: z.coerce.number().int().nonnegative().optional(),
+  retries: count,
   /** The longest pause before a retry, ms. The pause is random, so that clients do not split the vote again. */
-  retryDelayMs: milliseconds.optional(),
+  retryDelayMs: milliseconds,
 };
 
 /** A node gets a twentieth of the TTL to answer, within these bounds, so that a silent node cannot use up the lease. */

@@ -13,7 +13,7 @@ const renewing: LockCapabilities = { ...capabilities, renewal: "auto" };
 const setNxRenewing: LockModule = {
   capabilities: renewing,
   createLock(context) {
-    const { renewEveryMs } = readOptions("set-nx-renewing", { renewEveryMs: milliseconds.optional() }, context.options);
+    const { renewEveryMs } = readOptions("set-nx-renewing", { renewEveryMs: milliseconds }, context.options);
     const { client, redisKey, setNx } = createSetNx(context, "set-nx-renewing");
     const nowMs = context.monotonicMs ?? (() => performance.now());
     const renewals = createRenewals({

@@ -153,7 +153,7 @@ const setNxDoneMarker: LockModule = {
   createLock(context) {
     const { horizonMs = DEFAULT_HORIZON_MS } = readOptions(
       "set-nx-done-marker",
-      { horizonMs: milliseconds.optional() },
+      { horizonMs: milliseconds },
       context.options,
     );
     const { client, db } = connectSingle(context, "set-nx-done-marker", {

@@ -1,6 +1,5 @@
 import { randomUUID } from "node:crypto";
 import { Cluster, Redis, type RedisOptions, ReplyError } from "ioredis";
-import { z } from "zod";
 import {
   ioredisOptions,
   type LockContext,
@@ -108,35 +107,47 @@ export function updateError(error: unknown): { outcome: "failed" | "unknown"; er
   return { outcome: isServerRefusal(error) ? "failed" : "unknown", error };
 }
 
-/** A duration in whole milliseconds, as an option of a lock. */
-export const milliseconds = z.coerce.number().int().positive();
+/** The values that an option of a lock accepts. These are not zod schemas, which would add 8 MB to every worker. */
+interface OptionKind<Value> {
+  expected: string;
+  /** Returns undefined if the value is not of this kind. */
+  read(given: unknown): Value | undefined;
+}
+
+const wholeNumberFrom = (lowest: number): OptionKind<number> => ({
+  expected: `a whole number of at least ${lowest}`,
+  read: (given) => (Number.isSafeInteger(Number(given)) && Number(given) >= lowest ? Number(given) : undefined),
+});
+
+export const milliseconds = wholeNumberFrom(1);
+export const count = wholeNumberFrom(0);
+export const text: OptionKind<string> = {
+  expected: "a string",
+  read: (given) => (typeof given === "string" ? given : undefined),
+};
 
 /**
- * Caches parsed lock options. A simulation creates thousands of locks with the same options, and parsing would dominate
- * that time.
- */
-const optionsRead = new Map<string, unknown>();
-
-/**
- * Validates the options of a lock.
+ * Validates the options of a lock. Every option is optional.
  * @throws Error that names the lock, the option and what it must be
  */
-export function readOptions<Shape extends z.ZodRawShape>(
+export function readOptions<Values>(
   lock: string,
-  shape: Shape,
+  kinds: { [Name in keyof Values]: OptionKind<Values[Name]> },
   options: Readonly<Record<string, unknown>>,
-): z.infer<z.ZodObject<Shape>> {
-  const name = `${lock} ${JSON.stringify(options)}`;
-  const known = optionsRead.get(name);
-  if (known) return known as z.infer<z.ZodObject<Shape>>;
-  const parsed = z.strictObject(shape).safeParse(options);
-  if (parsed.success) {
-    optionsRead.set(name, parsed.data);
-    return parsed.data as z.infer<z.ZodObject<Shape>>;
+): Partial<Values> {
+  const values: Partial<Values> = {};
+  const problems: string[] = [];
+  for (const [key, given] of Object.entries(options)) {
+    const name = key as keyof Values;
+    if (!Object.hasOwn(kinds, name)) problems.push(`Unrecognized key: "${key}"`);
+    else if (given !== undefined) {
+      const value = kinds[name].read(given);
+      if (value === undefined) problems.push(`${key}: expected ${kinds[name].expected}`);
+      else values[name] = value;
+    }
   }
-  const names = Object.keys(shape);
-  const problems = parsed.error.issues.map(({ path, message }) => [...path, message].join(": "));
-  const message = `options of ${lock}: ${problems.join("; ")}. It understands ${names.length === 0 ? "none" : names.join(", ")}.`;
+  if (problems.length === 0) return values;
+  const message = `options of ${lock}: ${problems.join("; ")}. It understands ${Object.keys(kinds).join(", ") || "none"}.`;
   throw Object.assign(new Error(message), { code: "BAD_OPTIONS" });
 }
 
@@ -145,6 +156,6 @@ export function readOptions<Shape extends z.ZodRawShape>(
  * may wait, else 0.
  */
 export function readRetries(lock: string, { options, mayWait }: LockContext, libraryDefault = 0): number {
-  const { retries } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);
+  const { retries } = readOptions(lock, { retries: count }, options);
   return retries ?? (mayWait ? libraryDefault : 0);
 }

@@ -118,7 +118,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
 
   async function playRounds(): Promise<void> {
     const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
-    resources = await startServersAndWorkerPool({ ...request, ...setup, ...needs, redis, environment });
+    resources = await startServersAndWorkerPool({ ...request, ...setup, ...needs, isConcurrent, redis, environment });
     await runRounds({
       ...setup,
       ...resources,

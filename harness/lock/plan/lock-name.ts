@@ -9,3 +9,9 @@ export const LOCK_NAME_ID = "1000427";
  * names would not expose a lock that truncates names or splits them at a colon.
  */
 export const lockName = (key: string): string => `billing:eu-west:customer:${LOCK_NAME_ID}:invoice:${key}`;
+
+/**
+ * Part of the lock names and queue keys of a companion: a job handler that runs in the workers of another, on the same
+ * Redis server. The command trace omits these keys.
+ */
+export const COMPANION_KEY_PREFIX = "plain-handler:";

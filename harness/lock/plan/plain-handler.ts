@@ -22,12 +22,6 @@ export const NO_DONE_CHECK_BASELINE = "none-literal";
 /** The name of the baseline that has the same handler as the locks. */
 export const MAIN_BASELINE = "none";
 
-/**
- * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a
- * Redis server with the main handler.
- */
-export const NO_DONE_CHECK_KEY_PREFIX = "plain-handler:";
-
 /** The name under which a lock's or baseline's comparison run, without the "already done?" check, is recorded. */
 export const armNameWithoutDoneCheck = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
   role === "lock" ? `${name}, plain handler` : NO_DONE_CHECK_BASELINE;

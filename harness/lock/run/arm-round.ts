@@ -29,8 +29,8 @@ export interface JobHandlerResources {
 /** The inputs for running one round of a lock or baseline. The servers must be running and empty. */
 interface ArmRoundOptions extends JobHandlerResources {
   arm: PlannedArm;
-  /** A second job handler, without the "already done?" check, that runs in the same workers under the same faults. */
-  plainHandler?: JobHandlerResources | undefined;
+  /** The job handlers of other arms, which run in the same workers under the same faults. */
+  companions?: readonly JobHandlerResources[] | undefined;
   plan: LockPlan;
   /** How long a worker may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number | undefined;
@@ -82,10 +82,11 @@ export type ArmRoundPhase = "load" | "drain" | "end";
  * the effect log. Everything that happened is in the journals afterwards, also when the signal ended the round early.
  */
 export async function runArmRound(options: ArmRoundOptions): Promise<void> {
-  const { workers, plainHandler } = options;
-  // If the workers run two job handlers, record faults and process events in both handlers' journals, because they
-  // affect both.
-  const journal = plainHandler ? teeJournal(options.journal, plainHandler.journal) : options.journal;
+  const { workers } = options;
+  // Faults and process events affect every job handler in the workers, so each handler's journal records them.
+  const journal = handlersIn(options)
+    .map((handler) => handler.journal)
+    .reduce(teeJournal);
   try {
     const before = await runLoad(options, journal);
     await endRound(options, journal);
@@ -97,8 +98,7 @@ export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   }
 }
 
-const handlersIn = (options: ArmRoundOptions): JobHandlerResources[] =>
-  options.plainHandler ? [options, options.plainHandler] : [options];
+const handlersIn = (options: ArmRoundOptions): JobHandlerResources[] => [options, ...(options.companions ?? [])];
 
 /**
  * Runs a round's jobs and faults, and drains the queue. Returns Redis's counters from before the load, if they are

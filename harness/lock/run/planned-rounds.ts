@@ -1,18 +1,19 @@
 // The rounds of a lock run, and the workers and queue that each round gets.
 
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
-import { isBuiltInWorkload } from "../../core/folders.ts";
+import { isBuiltInWorkload, resolveDistFile } from "../../core/folders.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { loadWorkload } from "../call/project.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import { armNameWithoutDoneCheck, NO_DONE_CHECK_KEY_PREFIX, planArmsWithoutDoneCheck } from "../plan/plain-handler.ts";
+import { COMPANION_KEY_PREFIX } from "../plan/lock-name.ts";
+import { armNameWithoutDoneCheck, planArmsWithoutDoneCheck } from "../plan/plain-handler.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import type { RunServers } from "./run-servers.ts";
 import {
@@ -31,8 +32,8 @@ export interface PlannedArmRound {
   armIndex: number;
   /** The extra failure test that this round runs. Absent for a main round. */
   trial?: PlannedTrial;
-  /** The same round without the "already done?" check, if it runs concurrently in the same workers. */
-  plainHandler?: PlannedArmRound | undefined;
+  /** The same round of other arms, which run concurrently in this arm's workers. */
+  companions?: readonly PlannedArmRound[] | undefined;
 }
 
 /**
@@ -50,29 +51,40 @@ export function listArmRounds(plan: LockPlan): PlannedArmRound[] {
 export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArmRound[] {
   const plannedRounds = listArmRounds(plan);
   if (!isConcurrent) return plannedRounds;
-  // Only the default faults hit both handlers alike. A fault that is aimed at one grant or command could miss the
-  // judged handler.
-  const rounds = plan.profile === "article" ? shareWorkers(plannedRounds) : plannedRounds;
-  return rounds.toSorted((a, b) => b.plan.roundMs - a.plan.roundMs);
+  return shareWorkers(plannedRounds).toSorted((a, b) => b.plan.roundMs - a.plan.roundMs);
+}
+
+/** Moves each round that can run in another arm's workers into that round's companions. */
+function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
+  const shared = plannedRounds.map((armRound) => ({
+    ...armRound,
+    companions: plannedRounds.filter((other) => other !== armRound && canShareWorkers(armRound, other)),
+  }));
+  return shared.filter((_, index) => !shared.some(({ companions }) => companions.includes(plannedRounds[index]!)));
+}
+
+function canShareWorkers({ plan, round, arm }: PlannedArmRound, other: PlannedArmRound): boolean {
+  if (other.round !== round || !arm.look || !hasShareableRounds(plan) || !isBuiltInWorkload(arm.lock)) return false;
+  return other.arm.name === armNameWithoutDoneCheck(arm) || (arm.role === "lock" && runsAllArmsTogether(plan));
 }
 
 /**
- * Runs the handlers with and without the "already done?" check in the same workers. The user's modules are not shared,
- * because they may have a fixed key, a pool or other state, through which the second handler would change the verdict.
+ * Only the default faults hit all handlers alike: a fault that is aimed at one grant or command could miss the judged
+ * handler. The user's modules are not shared, because they may have a fixed key, a pool or other state, through which
+ * a companion would change the verdict.
  */
-function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
-  const shared = plannedRounds.map((armRound): PlannedArmRound => {
-    const { plan, round, arm } = armRound;
-    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltInWorkload))
-      return armRound;
-    return {
-      ...armRound,
-      plainHandler: plannedRounds.find(
-        (other) => other.round === round && other.arm.name === armNameWithoutDoneCheck(arm),
-      ),
-    };
-  });
-  return shared.filter((armRound) => !shared.some(({ plainHandler }) => plainHandler === armRound));
+const hasShareableRounds = ({ profile, hasPlainHandler, job, queue }: LockPlan): boolean =>
+  profile === "article" && hasPlainHandler === true && [job, queue].every(isBuiltInWorkload);
+
+/**
+ * Whether one set of workers can run a round for the lock and for its baselines. A library or a deliberately broken
+ * lock may crash its workers, which would change the baselines' figures.
+ */
+export function runsAllArmsTogether(plan: LockPlan): boolean {
+  const [arm, ...others] = plan.arms.filter(({ role }) => role === "lock");
+  if (!arm || others.length > 0 || !hasShareableRounds(plan)) return false;
+  const { path } = arm.lock;
+  return dirname(path) === resolveDistFile("workloads/locks") && !basename(path).startsWith("broken");
 }
 
 /** One job handler in a round, with its own key prefix and effect log. */
@@ -84,17 +96,20 @@ export interface PlannedJobHandler extends PlannedArmRound {
 export function planJobHandlers(
   armRound: PlannedArmRound,
   { runId, servers }: WorkerSetup,
-): { main: PlannedJobHandler; plain: PlannedJobHandler | undefined } {
+): { main: PlannedJobHandler; companions: PlannedJobHandler[] } {
   const main = { ...armRound, keyPrefix: keyPrefixOf(runId), witnessNode: servers.witnessNode };
-  if (!armRound.plainHandler) return { main, plain: undefined };
-  const arrivals = armRound.round.arrivals.map((job) => ({ ...job, key: NO_DONE_CHECK_KEY_PREFIX + job.key }));
-  const plain = {
-    ...armRound.plainHandler,
-    round: { ...armRound.round, arrivals },
-    keyPrefix: main.keyPrefix + NO_DONE_CHECK_KEY_PREFIX,
-    witnessNode: { ...main.witnessNode, db: main.witnessNode.db + 1 },
-  };
-  return { main, plain };
+  const companions = (armRound.companions ?? []).map((companion, index) => {
+    // Handlers with the same lock must not compete for its keys.
+    const prefix = companion.arm.lock.path === armRound.arm.lock.path ? COMPANION_KEY_PREFIX : "";
+    const arrivals = armRound.round.arrivals.map((job) => ({ ...job, key: prefix + job.key }));
+    return {
+      ...companion,
+      round: { ...armRound.round, arrivals },
+      keyPrefix: `${main.keyPrefix}${COMPANION_KEY_PREFIX}${index + 1}:`,
+      witnessNode: { ...main.witnessNode, db: main.witnessNode.db + index + 1 },
+    };
+  });
+  return { main, companions };
 }
 
 export const listTrialRounds = (trials: readonly PlannedTrial[] = []): PlannedArmRound[] =>
@@ -152,7 +167,7 @@ export function startWorkersForRound(
 ): RoundWorkers {
   const { folder, temporaryFolder, supervisor, hosts, servers, startedAtMonotonicNs } = setup;
   const { startProcess = startWorkerProcess } = setup;
-  const { main, plain } = planJobHandlers(armRound, setup);
+  const { main, companions } = planJobHandlers(armRound, setup);
   const assign = (
     { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: PlannedJobHandler,
     worker: number,
@@ -182,7 +197,7 @@ export function startWorkersForRound(
     count: armRound.plan.workers,
     assign: (worker, incarnation) => ({
       ...assign(main, worker, incarnation),
-      plainHandler: plain && assign(plain, worker, incarnation),
+      companions: companions.map((companion) => assign(companion, worker, incarnation)),
     }),
     startProcess(worker) {
       const options = { ...worker, supervisor };

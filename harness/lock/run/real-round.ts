@@ -51,10 +51,10 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
   try {
     await unlessAborted(signal, workers.load());
     await unlessAborted(signal, servers.empty());
-    const { main, plain } = planJobHandlers(armRound, options);
+    const { main, companions } = planJobHandlers(armRound, options);
     await runArmRound({
       ...(await openHandler(main)),
-      plainHandler: plain && (await openHandler(plain)),
+      companions: await Array.fromAsync(companions.values().map(openHandler)),
       plan,
       finishGraceMs,
       arm,

@@ -7,6 +7,7 @@ import { isBuiltInWorkload } from "../../core/folders.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
+import { runsAllArmsTogether } from "./planned-rounds.ts";
 import { type RunServers, type RunServersOptions, startRunServers } from "./run-servers.ts";
 import { canReuseWorkerProcess, createWorkerPool } from "./worker-pool.ts";
 import { type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
@@ -32,6 +33,8 @@ interface ResourceOptions extends ServerSetOptions {
    * True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes.
    */
   isSweep: boolean;
+  /** See `canRunRoundsConcurrently`. */
+  isConcurrent: boolean;
 }
 
 export async function startServersAndWorkerPool(options: ResourceOptions): Promise<RunResources> {
@@ -72,12 +75,13 @@ export async function startServerSets(options: ServerSetOptions, runIds: readonl
 }
 
 /**
- * Chooses how many independent sets of Redis servers to start, each of which runs one round at a time. Three are enough
- * for a single built-in lock, whose two job handlers share their rounds. A lock in another language has many extra
- * failure tests, which mostly wait.
+ * Chooses how many independent sets of Redis servers to start, each of which runs one round at a time. The workers of
+ * those rounds take most of a run's memory, so the fewer rounds a plan has, the fewer sets it gets. A lock in another
+ * language has many extra failure tests, which mostly wait.
  */
-function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
+function countServerSets({ plan, externalServers, toxiproxyUrl, isConcurrent }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
+  if (isConcurrent && runsAllArmsTogether(plan)) return plan.workers <= LIGHT_LOAD.workers ? 2 : 1;
   if (plan.topology !== "single") return 2;
   if (!plan.trials) return 3;
   const locks = plan.arms.flatMap(({ role, lock }) => (role === "lock" ? lock : []));
@@ -95,7 +99,10 @@ const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
  * True if a plan's rounds may run concurrently. That requires a light load and some faults, because fault-free rounds
  * measure performance.
  */
-export function canRunRoundsConcurrently({ load, workers, rounds }: LockPlan): boolean {
-  const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && workers <= LIGHT_LOAD.workers;
+export function canRunRoundsConcurrently(plan: LockPlan): boolean {
+  const { load, workers, rounds } = plan;
+  // Any number of workers is light if all arms share them, because only one set of workers then runs.
+  const hasFewWorkers = workers <= LIGHT_LOAD.workers || runsAllArmsTogether(plan);
+  const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && hasFewWorkers;
   return isLight && rounds.some(({ faults }) => faults.length > 0);
 }

@@ -262,7 +262,7 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
   const locks = plannedRounds.filter(({ round, arm }) => round === plannedRounds[0]?.round && arm.role === "lock");
   await Promise.all(
     locks.map(async (armRound) => {
-      const alone = { ...armRound, plan: { ...armRound.plan, workers: 1 }, plainHandler: undefined };
+      const alone = { ...armRound, plan: { ...armRound.plan, workers: 1 }, companions: [] };
       const workers = startWorkersForRound(alone, options, "first-try");
       try {
         await workers.load();

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { findKeys, isScript } from "../../redis/commands.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
-import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { COMPANION_KEY_PREFIX } from "../plan/lock-name.ts";
 import type { LockNameReader } from "./key-templates.ts";
 
 /** One traced Redis command. A multi-key command produces one entry per key. */
@@ -62,9 +62,8 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
     const inner = client === "lua";
     const runsScript = isScript(command);
     if (!inner) {
-      // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not
-      // judged.
-      sender = args.some((arg) => arg.includes(NO_DONE_CHECK_KEY_PREFIX)) ? "own" : senderOf(client);
+      // Omit the commands of the handlers that share the workers, because the lock is not judged by them.
+      sender = args.some((arg) => arg.includes(COMPANION_KEY_PREFIX)) ? "own" : senderOf(client);
       connectedNs = connectedNsOf?.(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }

@@ -9,7 +9,7 @@ import { type MonitorConnection, watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
-import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { COMPANION_KEY_PREFIX } from "../plan/lock-name.ts";
 import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, type TraceEventSink } from "./interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 import type { ProxyTrace } from "./proxy-trace.ts";
@@ -108,7 +108,7 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
   try {
     await monitor.watching;
     await listen({ handle, client, events, databases }, (kind, db, physicalKey) => {
-      if (physicalKey.includes(NO_DONE_CHECK_KEY_PREFIX)) return;
+      if (physicalKey.includes(COMPANION_KEY_PREFIX)) return;
       record(stamp(process.hrtime.bigint()), {
         key: readKey(db, physicalKey),
         detail: { kind, node, db, physicalKey },

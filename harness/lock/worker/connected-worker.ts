@@ -10,7 +10,7 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import { type LockCallCounts, withLockCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { COMPANION_KEY_PREFIX } from "../plan/lock-name.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import { callAsPromise, LockContractError, validateLockLostNotice } from "./contract-answers.ts";
 import { executeDeliveredJob, type JobExecutionContext } from "./execution.ts";
@@ -49,7 +49,10 @@ const CLOSE_LIMIT_MS = 5_000;
 /** A shared abort reason, because creating a DOMException is slow and a simulation stops thousands of workers. */
 const ABORT_REASON = new DOMException("This operation was aborted", "AbortError");
 
-type HandlerSetup = Pick<JobExecutionContext, "assignment" | "journal">;
+export interface HandlerSetup extends Pick<JobExecutionContext, "assignment" | "journal"> {
+  /** The no-op lock of a baseline that runs in a lock's worker. Absent: the handler uses the worker's lock. */
+  lock?: Lock;
+}
 
 /** The dependencies that differ between a real worker process and a simulated one. */
 interface WorkerEnvironment {
@@ -57,8 +60,8 @@ interface WorkerEnvironment {
   journal: Journal;
   triggers: Triggers;
   connectEffectLog(node: LockNode): EffectLogClient;
-  /** The second job handler, without the "already done?" check, if the worker runs one. */
-  plainHandler?: HandlerSetup | undefined;
+  /** The job handlers of other arms, if the worker runs any. */
+  companions?: readonly HandlerSetup[];
   /**
    * Opens the connection for the PINGs that lock latency is compared with. Absent in virtual time, where machine speed
    * does not matter.
@@ -78,7 +81,7 @@ export async function connectWorker(
     journal,
     triggers,
     connectEffectLog,
-    plainHandler,
+    companions = [],
     connectReference,
     startSampling,
     breach,
@@ -100,7 +103,8 @@ export async function connectWorker(
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
     const { key, token, reason } = validateLockLostNotice(notice, path);
-    const { journal: ofHolder } = plainHandler && key.includes(NO_DONE_CHECK_KEY_PREFIX) ? plainHandler : { journal };
+    const companion = key.includes(COMPANION_KEY_PREFIX) ? companions.find((one) => !one.lock) : undefined;
+    const ofHolder = companion?.journal ?? journal;
     ofHolder.record({ op: "lost", phase: "info", key, token, error: reason });
     ofHolder.flush();
     holds.get(token)?.abort(new Error(`the lock was lost: ${reason}`));
@@ -117,7 +121,7 @@ export async function connectWorker(
   const stopSampling = startSampling(journal);
   const running = new Set<Promise<void>>();
   const endings: (() => Promise<void>)[] = [];
-  const handlers = [{ assignment, journal }, ...(plainHandler ? [plainHandler] : [])].map((handler) => ({
+  const handlers = [{ assignment, journal }, ...companions].map((handler) => ({
     ...handler,
     witness: connectEffectLog(handler.assignment.witnessNode),
     consumer: load.kind === "max" ? undefined : createConsumer(queueContextOf(handler)),

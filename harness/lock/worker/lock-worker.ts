@@ -25,7 +25,7 @@ import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
-import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
+import { type Journal, nullJournal, openJournal, teeJournal } from "../../history/journal.ts";
 import type { BestCaseCost, LongUse } from "../../results/lock-schema.ts";
 import { allowRunServer } from "../../sandbox/current.ts";
 import { measureBestCase } from "../benchmark/best-case.ts";
@@ -67,6 +67,7 @@ import { refuseSingleNodeClient } from "./cluster-client.ts";
 import {
   type ConnectedWorker,
   connectWorker,
+  type HandlerSetup,
   lockContextOf,
   type WorkloadModules,
   watchOpenResources,
@@ -161,20 +162,25 @@ export class LockWorker {
     // Enable batching before loading the user's lock, which may connect while it loads.
     if (measuresCycles(assignment.plan) && !this.kept) batchSocketWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
-    const { plainHandler: second } = assignment;
-    const plainHandler = second && { assignment: second, journal: journalOf(second) };
+    const companions = await Promise.all((assignment.companions ?? []).map((one) => this.openCompanion(one)));
+    const journals = [journal, ...companions.map((companion) => companion.journal)];
+    // The main baseline's figures need the worker's samples and PINGs too. The plain handlers' figures do not.
+    const ofProcess = companions.reduce(
+      (all, companion) => (companion.assignment.arm.look ? teeJournal(all, companion.journal) : all),
+      journal,
+    );
     const connecting = connectWorker(assignment, workloads, {
       clock: this.clock,
       journal,
-      startSampling: isBenchmark ? () => () => {} : startSampling,
+      startSampling: () => (isBenchmark ? () => {} : startSampling(ofProcess)),
       // The journal is flushed first, because the fault may stop or kill the worker at this event.
       triggers: createTriggers((line) => {
-        journal.flush();
+        for (const one of journals) one.flush();
         reportToOrchestrator(line);
       }, stopOwnGroup),
-      plainHandler,
+      companions,
       connectEffectLog: (node) => connectEffectLog(node, { enforceFencing: assignment.plan.fencing === "on" }),
-      connectReference: () => connectPingProbe(assignment.lockNodes[0]!, journal),
+      connectReference: () => connectPingProbe(assignment.lockNodes[0]!, ofProcess),
       breach: ({ message }) => this.reportBreach(message),
     });
     const connected = await awaitWithIdleTimeout(limitMs, connecting);
@@ -187,10 +193,17 @@ export class LockWorker {
     this.connected = connected;
     const { lock } = this.connected;
     if (assignment.longRun) this.kept = assignment.longRun.keepsLock ? withLock(workloads, lock) : workloads;
-    const ready = { op: "worker", phase: "info", outcome: "ready", detail: describeLockForChecks(lock) } as const;
-    journal.record(ready);
-    plainHandler?.journal.record(ready);
+    for (const handler of [{ journal, lock }, ...companions]) {
+      const detail = describeLockForChecks(handler.lock ?? lock);
+      handler.journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
+    }
     return inferKeyTemplates(lock) ?? null;
+  }
+
+  private async openCompanion(assignment: WorkerAssignment): Promise<HandlerSetup> {
+    const handler = { assignment, journal: journalOf(assignment) };
+    if (assignment.arm.lock.path === this.loaded?.assignment.arm.lock.path) return handler;
+    return { ...handler, lock: await createBaselineLock(assignment, this.clock) };
   }
 
   /** Acquires a key and releases it. Throws where the lock cannot reach its server or log in. */

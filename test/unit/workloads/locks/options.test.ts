@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { milliseconds, readOptions } from "../../../../workloads/locks/support.ts";
 
 test("numeric lock options accept both numbers and numeric strings", () => {
-  const shape = { renewEveryMs: milliseconds.optional() };
+  const shape = { renewEveryMs: milliseconds };
   expect(readOptions("lock", shape, { renewEveryMs: 200 })).toEqual({ renewEveryMs: 200 });
   expect(readOptions("lock", shape, { renewEveryMs: "200" })).toEqual({ renewEveryMs: 200 });
   expect(readOptions("lock", shape, {})).toEqual({});

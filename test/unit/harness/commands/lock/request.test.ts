@@ -155,20 +155,18 @@ test("the throughput benchmark runs on the user's own Redis only with --allow-sa
 const handlersOfRound = (plan) =>
   orderArmRounds(plan, true)
     .filter(({ round }) => round.round === 1)
-    .map(({ arm, plainHandler }) => [arm.name, plainHandler?.arm.name]);
+    .map((armRound) => [armRound, ...armRound.companions].map(({ arm }) => arm.name));
 
-test("job handlers with and without a redelivery check share worker processes for a built-in lock, but not for a user's lock", async () => {
+test("a built-in lock shares its workers with its baselines, a library only with its plain handler, and a user's lock with nothing", async () => {
   const { plan } = await request();
+  expect(handlersOfRound(plan)).toEqual([["set-nx", "none-literal", "none", "set-nx, plain handler"]]);
+  plan.arms[2].lock.path = plan.arms[2].lock.path.replace("set-nx.js", "npm/redlock-5.js");
   expect(handlersOfRound(plan)).toEqual([
     ["none", "none-literal"],
     ["set-nx", "set-nx, plain handler"],
   ]);
   plan.arms[2].lock.path = "/project/my-lock.ts";
-  expect(handlersOfRound(plan)).toEqual([
-    ["none", "none-literal"],
-    ["set-nx", undefined],
-    ["set-nx, plain handler", undefined],
-  ]);
+  expect(handlersOfRound(plan)).toEqual([["none", "none-literal"], ["set-nx"], ["set-nx, plain handler"]]);
 });
 
 test("with BullMQ, the job handler marks jobs as done unless --ack after is set, and the user's queue options are kept", async () => {
