@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { UsageError } from "../../core/errors.ts";
+import { keepHeapSmall } from "../../core/garbage.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import type { Assertion } from "../../lock/assertions/assertion.ts";
@@ -146,7 +147,10 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   }
 
   try {
+    // The run needs the most memory while rounds run concurrently.
+    keepHeapSmall(isConcurrent);
     await playRounds().catch(keepError);
+    keepHeapSmall(false);
     await mergeJournals().catch(keepError);
     if (!resources || benchmarks.length === 0 || played.error !== undefined || io.signal.aborted) return played;
     await resources.closeSpares();

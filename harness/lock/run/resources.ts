@@ -34,7 +34,7 @@ interface ResourceOptions extends ServerSetOptions {
    */
   isSweep: boolean;
   /** See `canRunRoundsConcurrently`. */
-  isConcurrent: boolean;
+  isConcurrent?: boolean;
 }
 
 export async function startServersAndWorkerPool(options: ResourceOptions): Promise<RunResources> {

@@ -1,6 +1,7 @@
 import { isBridged } from "../../contracts/module-ref.ts";
 import { RpcChannel, type RpcPort } from "../../core/channel.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
+import { SMALL_HEAP_FLAG } from "../../core/garbage.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { requirePosixSignals } from "../../core/platform.ts";
 import { waitForProcessState } from "../../core/process-state.ts";
@@ -117,7 +118,10 @@ const SELF_STOP_LIMIT_MS = 20_000;
 export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess {
   const { assignment, supervisor, onTrigger, onBreach, recycle } = options;
   const connected =
-    options.reused ?? connectProcess(startLocalProcess(supervisor, hostNameOf(assignment.plan, assignment.worker)));
+    options.reused ??
+    connectProcess(
+      startLocalProcess(supervisor, hostNameOf(assignment.plan, assignment.worker), assignment.savesMemory),
+    );
   connected.onTrigger = onTrigger;
   connected.onBreach = onBreach;
   const { pid, channel } = connected;
@@ -212,12 +216,12 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
 }
 
 /** Starts a process of this machine in which a `LockWorker` runs. */
-export function startLocalProcess(supervisor: Supervisor, hostName?: string): ProcessHandle {
+export function startLocalProcess(supervisor: Supervisor, hostName?: string, savesMemory = false): ProcessHandle {
   requirePosixSignals();
   const { child, port } = startNodeChild("harness/lock/worker/entry.js", {
     name: "The worker",
     supervisor,
-    nodeFlags: ["--enable-source-maps", ...(hostName === undefined ? [] : [hostNameFlag(hostName)])],
+    nodeFlags: [...(savesMemory ? [SMALL_HEAP_FLAG] : []), ...(hostName === undefined ? [] : [hostNameFlag(hostName)])],
     outputs: ["pipe", "pipe"],
   });
   const { pid } = child;

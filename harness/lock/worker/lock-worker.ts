@@ -16,7 +16,7 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
-import { collectGarbage } from "../../core/garbage.ts";
+import { collectGarbage, keepHeapSmall, SMALL_HEAP_FLAG } from "../../core/garbage.ts";
 import { normalizeHostPort } from "../../core/host-names.ts";
 import { type ConnectDestination, type ConnectOverride, interceptConnect } from "../../core/intercept-connect.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
@@ -117,7 +117,12 @@ export class LockWorker {
     for (const { host, port } of [...assignment.lockNodes, assignment.queueNode, assignment.witnessNode])
       allowRunServer(normalizeHostPort(host, port));
     if (!this.kept) stopRedirectingConnections();
+    // The process may have been started for a round that saved memory.
+    if (process.execArgv.includes(SMALL_HEAP_FLAG)) keepHeapSmall(assignment.savesMemory === true);
     const { lock } = assignment.arm;
+    // Only the user's modules have source maps.
+    if (![lock, assignment.plan.job, assignment.plan.queue].every(isBuiltInWorkload))
+      process.setSourceMapsEnabled(true);
     const loadsNow = !this.kept && (isBuiltInWorkload(lock) || isBridged(lock));
     this.loaded = { assignment, workloads: loadsNow ? await loadWorkloads(assignment) : this.kept };
   }

@@ -38,7 +38,14 @@ export const SHORT_RUN_V8_FLAGS = [
  * V8 flags for a search of only a few hundred schedules, such as the one that `harness lock` runs alongside its real
  * workers. A large young generation would double such a search's memory use, and save no time.
  */
-const BRIEF_SEARCH_V8_FLAGS = [...SHORT_RUN_V8_FLAGS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
+const BRIEF_SEARCH_V8_FLAGS = [
+  ...SHORT_RUN_V8_FLAGS,
+  "--min-semi-space-size=4",
+  "--max-semi-space-size=4",
+  "--heap-growing-percent=30",
+  // V8 lets the young generation grow without limit while it marks incrementally.
+  "--no-incremental-marking",
+];
 
 export interface ProcessOwner {
   supervisor: Supervisor;

@@ -111,7 +111,7 @@ test.each(["streams", "bullmq"])(
     const pidsOf = (name) =>
       events.filter(({ arm, outcome }) => arm === name && outcome === "started").map(({ detail }) => detail.pid);
     expect(pidsOf("set-nx")).toHaveLength(4);
-    expect(pidsOf("set-nx, plain handler")).toEqual(pidsOf("set-nx"));
+    for (const arm of ["set-nx, plain handler", "none", "none-literal"]) expect(pidsOf(arm)).toEqual(pidsOf("set-nx"));
     expect(JSON.stringify(events.filter(({ arm }) => arm === "set-nx"))).not.toContain("plain-handler:");
   },
 );

@@ -17,7 +17,8 @@ const PAUSE_MS = 1_000;
 test("the default lock run is planned to take no longer than 90 s", async () => {
   const { plan } = await request();
   const plannedRounds = orderArmRounds(plan, true);
-  expect(plannedRounds.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
+  const arms = plannedRounds.flatMap((armRound) => [armRound, ...(armRound.companions ?? [])]);
+  expect(arms.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
   expect(plan.trials?.length).toBeGreaterThan(0);
   const plannedMs = plannedRounds.reduce((sum, armRound) => sum + armRound.plan.roundMs + PAUSE_MS, 0);
   expect(plannedMs).toBeLessThanOrEqual(90_000);
