@@ -98,6 +98,19 @@ const englishOnly = {
   },
 };
 
+/** wrap-ansi creates a segmenter when it loads, which takes a third as long as starting Node. Few texts need one. */
+const lazySegmenter = {
+  name: "lazy-segmenter",
+  setup(build) {
+    build.onLoad({ filter: /[/\\]wrap-ansi[/\\]index\.js$/ }, ({ path }) => ({
+      contents: `let created;${readFileSync(path, "utf8")}`.replace(
+        "new Intl.Segmenter()",
+        "{ segment: (text) => (created ??= new Intl.Segmenter()).segment(text) }",
+      ),
+    }));
+  },
+};
+
 const isTypeScript = (name) => name.endsWith(".ts");
 
 function sourceFiles(folder, accept) {
@@ -132,7 +145,7 @@ async function bundle(esbuild, outdir) {
       js: 'import { createRequire as __createRequire } from "node:module"; const require = __createRequire(import.meta.url);',
     },
     alias: { "string-width": "./build/lazy-string-width.mjs" },
-    plugins: [onlyListedPackages, englishOnly],
+    plugins: [onlyListedPackages, englishOnly, lazySegmenter],
   });
   refuseDynamicCommonJs(metafile);
   chmodSync(join(outdir, "harness/cli/bin.js"), 0o755);

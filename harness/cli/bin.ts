@@ -1,8 +1,7 @@
 #!/usr/bin/env node
-import { redactSecrets } from "../core/secrets.ts";
-import { type StorageError, storageErrorOf } from "../core/storage-error.ts";
-import { runCommandLine } from "./command-line.ts";
-import { endWithNpm } from "./signals.ts";
+// Everything but the overview is imported on demand, so that `harness --help` answers quickly.
+import type { StorageError } from "../core/storage-error.ts";
+import { asksForOverview, formatOverview } from "./overview.ts";
 
 /** Writes to stdout and stderr. If a reader goes away (`| head`), what is written afterwards is dropped. */
 class Streams {
@@ -12,10 +11,6 @@ class Streams {
   readonly #write = process.stdout.write.bind(process.stdout);
 
   constructor() {
-    const { write } = process.stderr;
-    // A user's modules print there too, and may print a password.
-    process.stderr.write = ((chunk: Uint8Array | string, ...rest: []): boolean =>
-      write.call(process.stderr, typeof chunk === "string" ? redactSecrets(chunk) : chunk, ...rest)) as typeof write;
     process.stdout.on("error", (error: NodeJS.ErrnoException) => {
       this.#stdoutGone = true;
       if (error.code !== "EPIPE" && error.code !== "ERR_STREAM_DESTROYED") this.#failure = error;
@@ -23,6 +18,13 @@ class Streams {
     process.stderr.on("error", () => {
       this.#stderrGone = true;
     });
+  }
+
+  /** Filters all text that is written to stderr. A user's modules print there too, and may print a password. */
+  redactStderr(redact: (text: string) => string): void {
+    const { write } = process.stderr;
+    process.stderr.write = ((chunk: Uint8Array | string, ...rest: []): boolean =>
+      write.call(process.stderr, typeof chunk === "string" ? redact(chunk) : chunk, ...rest)) as typeof write;
   }
 
   readonly stdout = (text: string): void => {
@@ -35,6 +37,7 @@ class Streams {
     // The stream reports an error only after it has called back the writer.
     await new Promise((resolve) => setImmediate(resolve));
     if (this.#failure === undefined) return undefined;
+    const { storageErrorOf } = await import("../core/storage-error.ts");
     return storageErrorOf(this.#failure, "Standard output", "another place for it") as StorageError;
   }
 
@@ -61,10 +64,24 @@ class Streams {
   };
 }
 
-endWithNpm();
+async function run(streams: Streams): Promise<number> {
+  if (asksForOverview(process.argv.slice(2))) {
+    streams.stdout(formatOverview());
+    return 0;
+  }
+  const [{ redactSecrets }, { runCommandLine }, { endWithNpm }] = await Promise.all([
+    import("../core/secrets.ts"),
+    import("./command-line.ts"),
+    import("./signals.ts"),
+  ]);
+  endWithNpm();
+  streams.redactStderr(redactSecrets);
+  const releaseStdout = streams.keepStdout();
+  return await runCommandLine(streams).finally(releaseStdout);
+}
+
 const streams = new Streams();
-const releaseStdout = streams.keepStdout();
-const code = await runCommandLine(streams).finally(releaseStdout);
+const code = await run(streams);
 const failure = await streams.stdoutFailure();
 if (failure) streams.stderr(`${failure.message}\n`);
 // Ends the process even if a timer or a socket is still open. The callback comes after everything was written.
