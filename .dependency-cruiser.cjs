@@ -71,7 +71,7 @@ module.exports = {
     {
       name: "shared-parts-know-no-subject",
       severity: "error",
-      from: { path: "^harness/", pathNot: `^harness/(cli|api|commands|results/migrate|${SUBJECTS})/` },
+      from: { path: "^harness/", pathNot: `^harness/(cli|api|commands|${SUBJECTS})/` },
       to: { path: `^harness/(${SUBJECTS})/` },
     },
     {

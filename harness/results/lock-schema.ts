@@ -752,6 +752,8 @@ export const lockResultSchema = z.object({
   explored: z.array(exploredLockSchema).optional(),
   /** The peak jobs per second of each lock and baseline, with a saturated queue, empty jobs and no faults. */
   fullLoad: z.array(peakThroughputSchema).optional(),
+  /** True if `fullLoad` was measured without warming up the workers, so that a lock appears to cost less. */
+  fullLoadIsCold: z.literal(true).optional(),
   /** Each lock's latency benchmark. Absent if the run had no benchmark phase. */
   latency: z.array(latencyBenchmarkSchema).optional(),
   /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. */

@@ -2,7 +2,7 @@ import type { ComparedLock, LockHeadlineMetrics } from "../../harness/results/co
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainBaseline } from "../summary/lock.ts";
 import { pairBaseAndHeadLocks } from "./losses.ts";
-import { findBenchmarks, hasSameThroughputMethod } from "./round-timings.ts";
+import { differInWarmUp, findBenchmarks } from "./round-timings.ts";
 
 /**
  * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which
@@ -12,7 +12,7 @@ export function listComparedLockMetrics(base: LockResult, head: LockResult): Com
   return pairBaseAndHeadLocks(base, head).map(([{ arm }, { arm: other }]) => {
     const [before, after] = findBenchmarks([base, arm], [head, other]);
     const cards = { base: cardOf(withTimings(arm, before), base), head: cardOf(withTimings(other, after), head) };
-    if (hasSameThroughputMethod(base, head)) return cards;
+    if (!differInWarmUp(base, head)) return cards;
     return { base: { ...cards.base, fullLoad: undefined }, head: { ...cards.head, fullLoad: undefined } };
   });
 }

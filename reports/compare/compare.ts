@@ -33,7 +33,7 @@ import {
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
-import { hasSameThroughputMethod } from "./round-timings.ts";
+import { differInWarmUp } from "./round-timings.ts";
 import { applyLockRules } from "./rules.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
 import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
@@ -152,7 +152,7 @@ function describeUntested(base: RunResult, head: RunResult, metrics: readonly Co
   const referenced = metrics.filter(isAdjustedForMachineSpeed);
   const count = (name: string) => referenced.filter(({ metric }) => metric === name).length;
   const missingTails = ["p90", "p99"].filter((tail) => count(`acquire.${tail}`) < count("acquire.p50"));
-  const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && !hasSameThroughputMethod(base, head);
+  const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && differInWarmUp(base, head);
   const untested = [
     ...(missingTails.length > 0 ? [`${missingTails.join("/")} (too few samples)`] : []),
     ...(hasOtherMethod ? ["peak throughput (only one run warmed up its workers)"] : []),

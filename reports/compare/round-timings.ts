@@ -183,7 +183,7 @@ function judgeTail(
 }
 
 function judgeThroughput(sides: BaseAndHeadMeasurements, thresholds: RegressionThresholds): ComparedLockMetric[] {
-  if (!hasSameThroughputMethod(sides[0].result, sides[1].result)) return [];
+  if (differInWarmUp(sides[0].result, sides[1].result)) return [];
   const threshold = Math.max(THRESHOLDS.tailAndThroughput, thresholds.fullLoad ?? 0);
   return compareRate(lockMetrics.fullLoad, sides)
     .filter(({ divisors }) => divisors !== undefined)
@@ -200,11 +200,7 @@ export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): La
   return found.length === sides.length ? found : [];
 }
 
-/**
- * Whether two runs measured peak throughput in the same way. A run without `sliceMs` did not warm up its workers, so
- * the same lock appears to cost less.
- */
-export function hasSameThroughputMethod(base: LockResult, head: LockResult): boolean {
-  const isWarm = ({ fullLoad = [] }: LockResult) => fullLoad.some(({ sliceMs }) => sliceMs !== undefined);
-  return !base.fullLoad || !head.fullLoad || isWarm(base) === isWarm(head);
+/** Whether both runs measured peak throughput, but only one of them warmed up its workers first. */
+export function differInWarmUp(base: LockResult, head: LockResult): boolean {
+  return base.fullLoad !== undefined && head.fullLoad !== undefined && base.fullLoadIsCold !== head.fullLoadIsCold;
 }

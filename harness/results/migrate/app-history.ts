@@ -3,9 +3,11 @@
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
-import type { RecoveryCheck, TrialKind } from "../../jobs/judge/record.ts";
 import { GIVEN_STEP } from "../../service/plan.ts";
 import { type AppEvent, isWork, type MarkDetail, type MarkName, parseEvents } from "../../service/record/events.ts";
+
+type RecoveryCheck = MarkDetail<"attempt">;
+type TrialKind = MarkDetail<"trials">["trials"][number];
 
 const stringListSchema = z.array(z.coerce.string()).catch([]);
 

@@ -23,9 +23,12 @@ export function migrateResult<Stored extends { kind: string; properties?: unknow
 const isLock = (result: { kind: string }): result is LockResult => result.kind === "lock";
 const isConverge = (result: { kind: string }): result is ConvergeResult => result.kind === "converge";
 
-function migrateLock({ plan, config }: LockResult): Partial<LockResult> {
+function migrateLock({ plan, config, fullLoad }: LockResult): Partial<LockResult> {
   // Before 0.8, only `--ack` decided the job handler.
-  return { plan: { ...plan, handler: plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check") } };
+  const handler = plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check");
+  // The warm-up and `sliceMs` both came with 0.6.
+  const isCold = fullLoad?.every(({ sliceMs }) => sliceMs === undefined);
+  return { plan: { ...plan, handler }, ...(isCold && { fullLoadIsCold: true }) };
 }
 
 function migrateConverge({ generator, oracles, crdts }: ConvergeResult): Partial<ConvergeResult> {
