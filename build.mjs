@@ -35,7 +35,6 @@ if (flags.has("--prepare") && process.env._PACOTE_NO_PREPARE_ && !existsSync(joi
 const bundledPackages = new Set([
   "yargs",
   "zod",
-  "picocolors",
   "string-width",
   "wrap-ansi",
   "yaml",

@@ -297,6 +297,7 @@ export function mapJsonStrings<Value>(
   ) as Value;
 }
 
+/** Not `RegExp.escape`, because this file is preloaded into the user's program, which may run on an older Node. */
 const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|/]/gu, "\\$&");
 
 /**

@@ -1,4 +1,4 @@
-import pc from "picocolors";
+import { styleText } from "node:util";
 import stringWidth from "string-width";
 import wrapAnsi from "wrap-ansi";
 import type { Status } from "../../harness/results/common-schema.ts";
@@ -43,40 +43,38 @@ export function wrapParagraph(text: string, width: number, indent = "", lead = i
   return lines.map((line, index) => (index === 0 ? lead : indent) + line).join("\n");
 }
 
-type Colours = ReturnType<typeof pc.createColors>;
+type Format = Parameters<typeof styleText>[0];
+type Painter = (format: Format) => (text: string) => string;
 
-/** Colours of the terminal reports. The caller decides whether there are any (NO_COLOR, FORCE_COLOR, no TTY). */
+/** The caller decides whether there are any colours (NO_COLOR, FORCE_COLOR, no TTY). */
+export function createPainter(colour: boolean): Painter {
+  return (format) => (text) => (colour ? styleText(format, text, { validateStream: false }) : text);
+}
+
+const TONES: Record<Exclude<TextTone, "plain">, Format> = {
+  strong: "bold",
+  good: "green",
+  bad: ["bold", "red"],
+  quiet: "dim",
+};
+
+const BADGES: Record<Status, Format> = {
+  passed: ["bgGreen", "bold", "black"],
+  failed: ["bgRed", "bold", "white"],
+  unknown: ["bgYellow", "bold", "black"],
+  interrupted: ["bgMagenta", "bold", "black"],
+};
+
+/** Colours of the terminal reports. */
 export function createTerminalStyles(colour: boolean): TerminalStyles {
-  const colours = pc.createColors(colour);
+  const paint = createPainter(colour);
   return {
-    strong: colours.bold,
-    quiet: colours.dim,
-    link: colours.cyan,
-    tone: (tone, text) => tones(colours)[tone](text),
-    status: (status) => badge(colours, status),
+    strong: paint("bold"),
+    quiet: paint("dim"),
+    link: paint("cyan"),
+    tone: (tone, text) => (tone === "plain" ? text : paint(TONES[tone])(text)),
+    status: (status) => (colour ? paint(BADGES[status])(` ${status.toUpperCase()} `) : status.toUpperCase()),
   };
-}
-
-function tones(colours: Colours): Record<TextTone, (text: string) => string> {
-  return {
-    plain: (text) => text,
-    strong: colours.bold,
-    good: colours.green,
-    bad: (text) => colours.bold(colours.red(text)),
-    quiet: colours.dim,
-  };
-}
-
-function badge(colours: Colours, status: Status): string {
-  const text = ` ${status.toUpperCase()} `;
-  if (!colours.isColorSupported) return text.trim();
-  const ground = {
-    passed: colours.bgGreen,
-    failed: colours.bgRed,
-    unknown: colours.bgYellow,
-    interrupted: colours.bgMagenta,
-  }[status];
-  return ground(colours.bold(status === "failed" ? colours.white(text) : colours.black(text)));
 }
 
 const gap = 3;

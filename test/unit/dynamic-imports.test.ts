@@ -8,6 +8,8 @@ async function check(contents) {
 }
 
 test("the build rejects a dynamic import() of a bundled CommonJS package, and allows other imports", async () => {
-  await expect(check('await import("picocolors")')).rejects.toThrow('import("picocolors"), which is CommonJS');
-  await check('import pc from "picocolors"; pc.red(); await import("tinyqueue"); await import("node:fs")');
+  await expect(check('await import("cluster-key-slot")')).rejects.toThrow(
+    'import("cluster-key-slot"), which is CommonJS',
+  );
+  await check('import slotOf from "cluster-key-slot"; slotOf("a"); await import("tinyqueue"); await import("node:fs")');
 });

@@ -1,4 +1,4 @@
-import { createColors } from "picocolors";
+import { styleText } from "node:util";
 import wrapAnsi from "wrap-ansi";
 import type { MugRow, PlayedPolicies, PolicyOutcome } from "./policies.ts";
 import {
@@ -19,7 +19,16 @@ interface LabRenderOptions {
 /** A lesson result to render: a step-by-step scene, or the comparison of conflict policies. */
 type Played = PlayedScene | PlayedPolicies;
 
-type Colors = ReturnType<typeof createColors>;
+const FORMATS = ["bold", "dim", "italic", "underline", "green", "yellow", "red", "cyan"] as const;
+type Colors = Record<(typeof FORMATS)[number], (text: string) => string>;
+
+function createColors(isOn: boolean): Colors {
+  const styles = FORMATS.map((format) => [
+    format,
+    (text: string) => (isOn ? styleText(format, text, { validateStream: false }) : text),
+  ]);
+  return Object.fromEntries(styles);
+}
 
 /** One line of a region's column. `style` is applied after padding, so that colour codes do not affect the width. */
 interface Cell {

@@ -1,6 +1,6 @@
 import { cpus, freemem, release, type } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createColors } from "picocolors";
+import { createPainter } from "../../../reports/terminal/text.ts";
 import { wrapAtSpaces } from "../../commands/terminal.ts";
 import { readHoldfastVersionInfo } from "../../commands/version.ts";
 import { flag, listOption, redisUrlParser, shellQuote, stringParser } from "../../core/config/option.ts";
@@ -87,8 +87,8 @@ function formatFindings(
   findings: readonly DoctorFinding[],
   { colour, width, version }: { colour: boolean; width: number; version: string },
 ): string {
-  const { green, yellow, red } = createColors(colour);
-  const marks = { fine: green("ok     "), mind: yellow("mind   "), missing: red("missing") };
+  const paint = createPainter(colour);
+  const marks = { fine: paint("green")("ok     "), mind: paint("yellow")("mind   "), missing: paint("red")("missing") };
   const lines = findings.flatMap(({ topic, state, text }) => {
     const [first = "", ...rest] = text.split("\n").flatMap((line) => wrapAtSpaces(line, width - 19));
     return [`${marks[state]}  ${topic.padEnd(8)}  ${first}`, ...rest.map((line) => " ".repeat(19) + line)];

@@ -92,7 +92,7 @@ describe("the npm tarball", () => {
 
   test("includes the licences of bundled dependencies", () => {
     const notices = readFileSync("dist/THIRD-PARTY-LICENCES.txt", "utf8");
-    for (const name of ["yargs", "zod", "ioredis", "d3-scale", "picocolors"]) {
+    for (const name of ["yargs", "zod", "ioredis", "d3-scale", "tinyglobby"]) {
       expect(notices).toMatch(new RegExp(`^- ${name} \\d`, "m"));
     }
     expect(notices).toContain("Permission is hereby granted");
