@@ -1,10 +1,11 @@
 import { spawnSync } from "node:child_process";
 import { realpathSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { persistentCacheFolder, resolveDistFile } from "./folders.ts";
+import { type ParsedFrame, parseStackTrace } from "./stack-trace.ts";
 import { isUtf16File, readModuleSource } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
@@ -145,11 +146,10 @@ export function findErrorLocation(error: unknown, path: string): string | undefi
 }
 
 /** The frames of a stack outside Node, Holdfast and the sandbox's guard, the innermost first. */
-export function listUserStackFrames(stack: string): { file: string; line: string }[] {
-  const frames = [...stack.matchAll(/^\s+at (?:.*?\(|async )?((?:file:\/\/)?\/.*):(\d+):\d+\)?$/gm)];
-  return frames
-    .map(([, file = "", line = ""]) => ({ file: file.startsWith("file:") ? fileURLToPath(file) : file, line }))
-    .filter(({ file }) => !file.startsWith(resolveDistFile("")) && !file.endsWith("/.guard.cjs"));
+export function listUserStackFrames(stack: string): ParsedFrame[] {
+  return parseStackTrace(stack).filter(
+    ({ file }) => !file.startsWith(resolveDistFile("")) && !file.endsWith("/.guard.cjs"),
+  );
 }
 
 function runSyntaxCheck(path: string): string {

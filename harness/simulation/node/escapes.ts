@@ -4,9 +4,9 @@ import dns from "node:dns";
 import fs from "node:fs";
 import { isIP } from "node:net";
 import { buffer } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import zlib from "node:zlib";
 import { UnavailableError } from "../../core/errors.ts";
+import { parseStackTrace } from "../../core/stack-trace.ts";
 import { sum } from "../../statistics/sums.ts";
 import { findAddress } from "../net/names.ts";
 import { confinement } from "./confinement.ts";
@@ -142,8 +142,7 @@ export function refuseCall(called: string, advice = usualAdvice): never {
 
 /** Returns the package or path of a stack's first caller outside this file, skipping Node's own modules. */
 export function callerIn(stack: string): string {
-  const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
-  const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));
+  const files = parseStackTrace(stack).map(({ file }) => file);
   const file = files.find((one) => one !== files[0] && !/[/\\]dist[/\\](chunks|harness)[/\\]/.test(one));
   if (file === undefined) return "The code under test";
   const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];

@@ -1,5 +1,6 @@
 import { getOrCompute } from "../../core/remembered.ts";
-import { findPackageOfFile, isHoldfastFile, mapToOriginalSourceLocation, toFilePath } from "./places.ts";
+import { toFilePath } from "../../core/stack-trace.ts";
+import { findPackageOfFile, isHoldfastFile, mapToOriginalSourceLocation } from "./places.ts";
 
 /** The stack depth to capture: enough to reach user code through a library and its database client. */
 const MAX_FRAMES = 40;

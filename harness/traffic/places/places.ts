@@ -3,6 +3,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { getOrCompute } from "../../core/remembered.ts";
+import { type ParsedFrame, parseStackTrace } from "../../core/stack-trace.ts";
 import { readModuleSource } from "../../core/text-file.ts";
 import type { StackFrame } from "../../results/common-schema.ts";
 
@@ -16,7 +17,6 @@ const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:
  * which may be in any project folder.
  */
 const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
-const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
 /** Source lines longer than this are assumed to be minified. */
 const MAX_WRITTEN_LINE = 1_000;
 
@@ -24,7 +24,6 @@ export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path
 /** The name of the package that a file belongs to. */
 export const findPackageOfFile = (path: string): string | undefined =>
   PACKAGE.exec(path)?.[1] ?? (PRISMA_RUNTIME.test(path) ? "@prisma/client" : undefined);
-export const toFilePath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
 
 export function parseSourceLocation(place: string): { file: string; line: number } {
   const [, file = place, line] = /^(.*):(\d+)$/s.exec(place) ?? [];
@@ -76,17 +75,8 @@ export function readSourceLine(place: string): string {
 }
 
 /** Parses a stack trace into the frames of the code under test, innermost first, without applying source maps. */
-export const parseStackFrames = (
-  stack = "",
-): { name: string | undefined; file: string; line: number; column: number }[] =>
-  [...stack.matchAll(FRAME)]
-    .filter(([, , file = ""]) => !isHoldfastFile(file))
-    .map(([, name, file = "", line, column]) => ({
-      name,
-      file: toFilePath(file),
-      line: Number(line),
-      column: Number(column),
-    }));
+export const parseStackFrames = (stack = ""): ParsedFrame[] =>
+  parseStackTrace(stack).filter(({ file }) => !isHoldfastFile(file));
 
 /** Parses a stack trace into the frames of the code under test, and maps each to its original `file:line`. */
 export const listSourceMappedStackFrames = (stack?: string): StackFrame[] =>

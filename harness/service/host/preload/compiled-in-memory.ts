@@ -1,6 +1,7 @@
 // Loaders such as tsx and ts-node compile a file in memory, so a stack frame's line is not a line of the file on disk.
 import { findSourceMap } from "node:module";
-import { findPackageOfFile, mapToOriginalSourceLocation, toFilePath } from "../../../traffic/places/places.ts";
+import { toFilePath } from "../../../core/stack-trace.ts";
+import { findPackageOfFile, mapToOriginalSourceLocation } from "../../../traffic/places/places.ts";
 
 const USES_LOADER = /\.[cm]?tsx?$|\b(ts-node|swc-node|babel-node)\b/;
 
