@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -276,25 +276,16 @@ export async function compare(
 ): Promise<CompareResult> {
   givenOptions(given, "compare");
   const sides = [base, head].flat().map((side) => (typeof side === "string" ? side : comparedResult(side)));
-  const folder = mkdtempSync(join(tmpdir(), "holdfast-compare-"));
-  try {
-    const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));
-    const { options, context, io } = await resolveCall(
-      "compare",
-      ["compare", ...positionals],
-      compareOptionTable,
-      given,
-    );
-    return options.values.run || options.values.calibrate
-      ? await runFromCode(
-          runInterleavedComparison,
-          await makeInterleavedCompareRequest(options, positionals, context),
-          io,
-        )
-      : await runFromCode(compareStoredResults, await makeCompareRequest(options, positionals, context), io);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using folder = mkdtempDisposableSync(join(tmpdir(), "holdfast-compare-"));
+  const positionals = sides.map((side, index) => sideText(side, join(folder.path, `${index}.json`)));
+  const { options, context, io } = await resolveCall("compare", ["compare", ...positionals], compareOptionTable, given);
+  return options.values.run || options.values.calibrate
+    ? await runFromCode(
+        runInterleavedComparison,
+        await makeInterleavedCompareRequest(options, positionals, context),
+        io,
+      )
+    : await runFromCode(compareStoredResults, await makeCompareRequest(options, positionals, context), io);
 }
 
 /** Checks only that the side is a result. The command checks whether its kind can be compared. */

@@ -377,44 +377,40 @@ const MAX_LINE_BYTES = 64e6;
 
 /** Reads a file by chunks of about `chunkBytes`, cut at newlines. A line longer than a chunk is read whole. */
 export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGenerator<LineBatch> {
-  const handle = await open(file, "r");
-  try {
-    let buffer = Buffer.allocUnsafe(chunkBytes);
-    let kept = 0;
-    let firstLine = 1;
-    for (;;) {
-      if (kept >= MAX_LINE_BYTES)
-        throw new UsageError(
-          `Line ${firstLine} of ${file} is too large: the limit is ${MAX_LINE_BYTES / 1e6} MB. Check that you named the right file.`,
-          { code: "TOO_LARGE" },
-        );
-      if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
-      const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
-      const filled = kept + bytesRead;
-      if (firstLine === 1 && wasSavedAgain(buffer.subarray(0, filled))) {
-        const text = readTextFile(file);
-        const end = text.lastIndexOf("\n");
-        yield { text: text.slice(0, Math.max(0, end)), firstLine };
-        yield { text: "", firstLine: text.split("\n").length, tail: text.slice(end + 1) };
-        return;
-      }
-      if (bytesRead === 0) {
-        yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
-        return;
-      }
-      const end = buffer.lastIndexOf(NEWLINE, filled - 1);
-      if (end >= 0) {
-        const text = buffer.toString("utf8", 0, end);
-        yield { text, firstLine };
-        firstLine += countLines(buffer, end) + 1;
-        buffer.copyWithin(0, end + 1, filled);
-        kept = filled - end - 1;
-      } else {
-        kept = filled;
-      }
+  await using handle = await open(file, "r");
+  let buffer = Buffer.allocUnsafe(chunkBytes);
+  let kept = 0;
+  let firstLine = 1;
+  for (;;) {
+    if (kept >= MAX_LINE_BYTES)
+      throw new UsageError(
+        `Line ${firstLine} of ${file} is too large: the limit is ${MAX_LINE_BYTES / 1e6} MB. Check that you named the right file.`,
+        { code: "TOO_LARGE" },
+      );
+    if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
+    const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
+    const filled = kept + bytesRead;
+    if (firstLine === 1 && wasSavedAgain(buffer.subarray(0, filled))) {
+      const text = readTextFile(file);
+      const end = text.lastIndexOf("\n");
+      yield { text: text.slice(0, Math.max(0, end)), firstLine };
+      yield { text: "", firstLine: text.split("\n").length, tail: text.slice(end + 1) };
+      return;
     }
-  } finally {
-    await handle.close();
+    if (bytesRead === 0) {
+      yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
+      return;
+    }
+    const end = buffer.lastIndexOf(NEWLINE, filled - 1);
+    if (end >= 0) {
+      const text = buffer.toString("utf8", 0, end);
+      yield { text, firstLine };
+      firstLine += countLines(buffer, end) + 1;
+      buffer.copyWithin(0, end + 1, filled);
+      kept = filled - end - 1;
+    } else {
+      kept = filled;
+    }
   }
 }
 

@@ -149,19 +149,15 @@ async function followFile(
     // The file was emptied, so reading begins at its start again.
     if (size < position) position = 0;
     if (size === position) return;
-    const file = await open(path);
-    try {
-      const buffer = Buffer.alloc(READ_BYTES);
-      for (;;) {
-        const { bytesRead } = await file.read(buffer, 0, READ_BYTES, position);
-        if (bytesRead === 0) break;
-        position += bytesRead;
-        const lines = (rest + decoder.write(buffer.subarray(0, bytesRead))).split(/\r*\n/);
-        rest = lines.pop() ?? "";
-        for (const line of lines) onLine(plainLine(line));
-      }
-    } finally {
-      await file.close();
+    await using file = await open(path);
+    const buffer = Buffer.alloc(READ_BYTES);
+    for (;;) {
+      const { bytesRead } = await file.read(buffer, 0, READ_BYTES, position);
+      if (bytesRead === 0) break;
+      position += bytesRead;
+      const lines = (rest + decoder.write(buffer.subarray(0, bytesRead))).split(/\r*\n/);
+      rest = lines.pop() ?? "";
+      for (const line of lines) onLine(plainLine(line));
     }
   }
 

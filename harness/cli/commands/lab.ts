@@ -63,18 +63,14 @@ function scenesNamed(id: string): readonly LabScene[] {
 
 /** Each line of stdin shows the next step. When stdin ends, all other steps follow at once. */
 async function playStepwise(scenes: readonly LabScene[], io: CommandIo): Promise<void> {
-  const lines = createInterface({ input: process.stdin, signal: io.signal });
+  using lines = createInterface({ input: process.stdin, signal: io.signal });
   const next = lines[Symbol.asyncIterator]();
-  try {
-    for (const scene of scenes) {
-      for (const step of renderLabSteps(scene.play(), renderOptions(io))) {
-        io.stdout(`${step}\n`);
-        const { value, done } = await next.next();
-        if (io.signal.aborted || (!done && value.trim().toLowerCase() === "q")) return;
-      }
+  for (const scene of scenes) {
+    for (const step of renderLabSteps(scene.play(), renderOptions(io))) {
+      io.stdout(`${step}\n`);
+      const { value, done } = await next.next();
+      if (io.signal.aborted || (!done && value.trim().toLowerCase() === "q")) return;
     }
-  } finally {
-    lines.close();
   }
 }
 

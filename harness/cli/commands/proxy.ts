@@ -33,21 +33,17 @@ export const command = defineCommand({
     { command: "proxy --host 127.0.0.1 --seed 7", does: "gives the same random delays each time" },
   ],
   async run({ options: { values } }, io) {
-    const supervisor = await startSupervisor({ runId: `proxy-${process.pid}` });
-    try {
-      const { host, port, seed: chosen, anyAddress } = values;
-      const config = values.proxies === undefined ? undefined : resolve(io.cwd, values.proxies);
-      const server = await runProxyServer({ supervisor, host, port, seed: chosen, anyAddress, config });
-      io.stdout(`${server.url}\n`);
-      for (const { name, listen, upstream } of server.proxies) io.stdout(`${name}  ${listen} -> ${upstream}\n`);
-      if (!values.quiet) io.stderr("Listening. Press Ctrl-C to stop.\n");
-      const died = await Promise.race([server.died, aborted(io.signal)]);
-      await server.close();
-      if (died) throw died;
-      return 0;
-    } finally {
-      await supervisor.close();
-    }
+    await using supervisor = await startSupervisor({ runId: `proxy-${process.pid}` });
+    const { host, port, seed: chosen, anyAddress } = values;
+    const config = values.proxies === undefined ? undefined : resolve(io.cwd, values.proxies);
+    const server = await runProxyServer({ supervisor, host, port, seed: chosen, anyAddress, config });
+    io.stdout(`${server.url}\n`);
+    for (const { name, listen, upstream } of server.proxies) io.stdout(`${name}  ${listen} -> ${upstream}\n`);
+    if (!values.quiet) io.stderr("Listening. Press Ctrl-C to stop.\n");
+    const died = await Promise.race([server.died, aborted(io.signal)]);
+    await server.close();
+    if (died) throw died;
+    return 0;
   },
 });
 

@@ -51,24 +51,20 @@ export const command = defineCommand({
         "The join token is missing. Set HARNESS_JOIN_TOKEN to the token that harness lock --remote-workers printed.",
       );
     }
-    const supervisor = await startSupervisor({ runId: `worker-${commandPid()}-${Date.now().toString(36)}` });
-    try {
-      await joinRunAsRemoteHost({
-        ...join,
-        slots,
-        supervisor,
-        signal: io.signal,
-        token: values.joinToken,
-        waitMs: wait,
-        build: holdfastBuildId(),
-        name: name ?? hostname(),
-        folder: makeSupervisedTempFolder(supervisor),
-        find: (kind, ref, sent) => resolveModuleOnRemoteHost(kind, ref, sent, io.cwd),
-        tell: (line) => (quiet ? undefined : io.stderr(`${line}\n`)),
-      });
-      return 0;
-    } finally {
-      await supervisor.close();
-    }
+    await using supervisor = await startSupervisor({ runId: `worker-${commandPid()}-${Date.now().toString(36)}` });
+    await joinRunAsRemoteHost({
+      ...join,
+      slots,
+      supervisor,
+      signal: io.signal,
+      token: values.joinToken,
+      waitMs: wait,
+      build: holdfastBuildId(),
+      name: name ?? hostname(),
+      folder: makeSupervisedTempFolder(supervisor),
+      find: (kind, ref, sent) => resolveModuleOnRemoteHost(kind, ref, sent, io.cwd),
+      tell: (line) => (quiet ? undefined : io.stderr(`${line}\n`)),
+    });
+    return 0;
   },
 });

@@ -120,12 +120,8 @@ export async function validateBaseAndHeadPlans(
   request: InterleavedCompareRequest,
   { cwd, environment, signal }: CommandIo,
 ): Promise<void> {
-  const supervisor = await startSupervisor({ runId: `compare-${process.pid}-planned` });
-  try {
-    await refuseUnplannable(request, { supervisor, cwd, environment, signal });
-  } finally {
-    await supervisor.close();
-  }
+  await using supervisor = await startSupervisor({ runId: `compare-${process.pid}-planned` });
+  await refuseUnplannable(request, { supervisor, cwd, environment, signal });
 }
 
 /**

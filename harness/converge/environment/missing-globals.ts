@@ -86,7 +86,7 @@ function findUndefinedMember(message: string, stack: string): string | undefined
   if (frame === undefined) return undefined;
   const source = tryOr(() => withRealFileSystem(() => readFileSync(frame.file, "utf8")), "");
   // A formatter may have moved the last property to a line of its own.
-  const lines = source.split("\n").slice(0, Number(frame.line)).slice(-2).join("");
+  const lines = source.split("\n").slice(0, frame.line).slice(-2).join("");
   const access = new RegExp(String.raw`\b(window|globalThis|document|navigator)\.\w+\s*\.${property}\b`);
   return access.exec(lines)?.[0].replaceAll(/\s/g, "");
 }

@@ -4,7 +4,7 @@ import { listUserStackFrames } from "../../core/load-module.ts";
 import type { World } from "./world.ts";
 
 /** The frames of an error's stack, without those of the IndexedDB that Holdfast provides. */
-const listUserFrames = (error: unknown): { file: string; line: string }[] =>
+const listUserFrames = (error: unknown): { file: string; line: number }[] =>
   listUserStackFrames(String(Object(error).stack)).filter(
     ({ file }) => !file.includes("/node_modules/fake-indexeddb/"),
   );

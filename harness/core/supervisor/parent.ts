@@ -71,7 +71,10 @@ const CLOSE_TIMEOUT_MS = 60_000;
  * Starts the process that cleans up after a run, even if Holdfast is killed.
  * @param options.runId must be unique among the runs on this machine
  */
-export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
+export async function startSupervisor(options: {
+  runId: string;
+  entry?: string;
+}): Promise<Supervisor & AsyncDisposable> {
   const { runId, entry = resolveDistFile("harness/core/supervisor/entry.js") } = options;
   // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
@@ -137,6 +140,9 @@ export async function startSupervisor(options: { runId: string; entry?: string }
         resolve(new UnavailableError(message, { code: SUPERVISOR_LOST }));
       });
     }),
+    async [Symbol.asyncDispose](this: Supervisor) {
+      await this.close();
+    },
     close() {
       closing ??= (async () => {
         order({ type: "close" });

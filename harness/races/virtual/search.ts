@@ -42,26 +42,22 @@ export async function replayInVirtualTime<Result>(
   owner: ProcessOwner,
   use: (replay: VirtualReplay) => Promise<Result>,
 ): Promise<Result> {
-  const process = startSimulationProcess(simulation, owner);
+  using process = startSimulationProcess(simulation, owner);
   let hints: SimulatedRunSettings | undefined;
   const show = (order: ScheduleRunRequest) => {
     hints = order.hints as SimulatedRunSettings;
     return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
   };
-  try {
-    const subject = first.scenarios as ScenariosUnderTest;
-    const runner = new VirtualRunner({
-      subject,
-      seed: schedule.seed,
-      first: process,
-      start: () => process,
-      cores: 1,
-      show,
-    });
-    const { run, judgeOther } = await replayScenario(runner, schedule);
-    const realHints = { ...hints, beginsJournal: simulation.app !== undefined };
-    return await use({ run: { ...first, ...run }, judgeOther, hints, realHints });
-  } finally {
-    process.end();
-  }
+  const subject = first.scenarios as ScenariosUnderTest;
+  const runner = new VirtualRunner({
+    subject,
+    seed: schedule.seed,
+    first: process,
+    start: () => process,
+    cores: 1,
+    show,
+  });
+  const { run, judgeOther } = await replayScenario(runner, schedule);
+  const realHints = { ...hints, beginsJournal: simulation.app !== undefined };
+  return await use({ run: { ...first, ...run }, judgeOther, hints, realHints });
 }

@@ -89,7 +89,7 @@ async function checkOnRealProcesses(
 ): Promise<Answer> {
   const { simulation, seed, supervisor, signal } = question;
   const schedule = { seed, faults: [] };
-  const process = startSimulationProcess(simulation, question);
+  using process = startSimulationProcess(simulation, question);
   try {
     // Use only an installed Redis. A virtual run needs no server, so this extra check must not download one.
     const redis = await findInstalledRedis({ supervisor });
@@ -103,7 +103,5 @@ async function checkOnRealProcesses(
   } catch {
     signal.throwIfAborted();
     return {};
-  } finally {
-    process.end();
   }
 }

@@ -24,12 +24,8 @@ export async function runOnce(
   schedule: FaultSchedule,
   owner: ProcessOwner,
 ): Promise<VirtualRun> {
-  const process = startSimulationProcess(simulation, owner);
-  try {
-    return await process.run({ isSuspect: !!schedule.budget, ...makeReplayOrder(schedule) });
-  } finally {
-    process.end();
-  }
+  using process = startSimulationProcess(simulation, owner);
+  return await process.run({ isSuspect: !!schedule.budget, ...makeReplayOrder(schedule) });
 }
 
 /** How a replay runs under a debugger. */
@@ -59,17 +55,13 @@ export async function runDebugged(
     tell("No fault is injected in this run, so --break has nowhere to stop. Set a breakpoint.");
   // Pass a copy of `simulation`, because simulations that have stalled before are remembered by object identity. They
   // run with a step and CPU limit, which would interfere with debugging.
-  const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
-  try {
-    await process.awaitDebugger(port, (url) =>
-      tell(
-        `Waiting for a debugger at ${url}. Attach with VS Code, chrome://inspect or node inspect ${new URL(url).host}.`,
-      ),
-    );
-    return await process.run({ stopsAt, hints: first.hints, ...makeReplayOrder(schedule) });
-  } finally {
-    process.end();
-  }
+  using process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
+  await process.awaitDebugger(port, (url) =>
+    tell(
+      `Waiting for a debugger at ${url}. Attach with VS Code, chrome://inspect or node inspect ${new URL(url).host}.`,
+    ),
+  );
+  return await process.run({ stopsAt, hints: first.hints, ...makeReplayOrder(schedule) });
 }
 
 /**

@@ -15,7 +15,7 @@ import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 
 /** A process that runs one simulation in virtual time, as often as it is asked to. */
-export interface SimulationProcess {
+export interface SimulationProcess extends Disposable {
   run(order: ScheduleRunRequest): Promise<VirtualRun>;
   /** Resolves when a debugger has attached. @throws UsageError if the port is not free */
   awaitDebugger(port: number, onWaiting: (url: string) => void): Promise<void>;
@@ -99,6 +99,9 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     end() {
       isEnded = true;
       child.end();
+    },
+    [Symbol.dispose]() {
+      this.end();
     },
   };
 }
