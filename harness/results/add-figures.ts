@@ -13,60 +13,79 @@ import type {
   StatisticalPower,
 } from "./lock-schema.ts";
 
+/** The mean of one figure over the rounds that have it. */
+type Mean = (values: readonly (number | null | undefined)[]) => number | null;
+type Merge<Figure> = (rounds: readonly Figure[], mean: Mean) => Figure;
+
+/** For a figure that would be misleading if it covered only some of the rounds. */
+function ifInEveryRound<Figure>(merge: Merge<Figure>): Merge<Figure | undefined> {
+  return (rounds, mean) => {
+    const known = ifAllDefined(rounds);
+    return known && merge(known, mean);
+  };
+}
+
+/** For a figure that a round has only if something happened in it, such as a failover. */
+function ifInAnyRound<Figure>(merge: Merge<Figure>): Merge<Figure | undefined> {
+  return (rounds, mean) => {
+    const known = rounds.filter((figure) => figure !== undefined);
+    return known.length > 0 ? merge(known, mean) : undefined;
+  };
+}
+
+const addCounts: Merge<number> = (rounds) => sum(rounds, (count) => count);
+const addLatencies: Merge<ArmFigures["acquire"]> = (rounds) => mergeLatencies(rounds);
+
+/** How each figure of a round is merged. The type demands an entry for every field, so no total can go missing. */
+const MERGES: { [Name in keyof Required<ArmFigures>]: Merge<ArmFigures[Name]> } = {
+  jobs: addJobs,
+  throughputPerMin: (rounds, mean) => mean(rounds) ?? 0,
+  backlog: ifInEveryRound((rounds) => sumFields(rounds, "grewBy", "arrived")),
+  grant: ifInEveryRound(addLatencies),
+  redisUsage: ifInEveryRound(addUsages),
+  acquire: addLatencies,
+  acquireOutsideFaults: addLatencies,
+  acquireInBursts: ifInEveryRound(addLatencies),
+  release: ifInEveryRound(addLatencies),
+  reference: ifInEveryRound((rounds) => ({
+    besideAcquire: mergeLatencies(rounds.map(({ besideAcquire }) => besideAcquire)),
+    besideRelease: mergeLatencies(rounds.map(({ besideRelease }) => besideRelease)),
+  })),
+  response: addLatencies,
+  service: addLatencies,
+  // A round stores only the percentiles of its start delays, which cannot be merged.
+  starts: (rounds) => ({
+    ...sumFields(rounds, "late", "dropped", "droppedInFaults"),
+    lateP50Ms: null,
+    lateP99Ms: null,
+  }),
+  refusedDeliveries: addCounts,
+  crashes: addCounts,
+  cyclesPerSecond: (rounds, mean) => mean(rounds),
+  contention: ifInAnyRound(addContention),
+  leases: ifInAnyRound(addLeases),
+  hotKeys: ifInEveryRound(addHotKeys),
+  machine: ifInEveryRound(addMachineUsages),
+  failover: ifInAnyRound(addFailovers),
+};
+
 /**
- * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are
- * omitted, because a round stores only their percentiles.
+ * Merges the figures of several rounds, from one run or several. Distributions and counts are exact.
  * @param weights how much each entry counts in a mean, if the entries stand for different lengths of load
  */
 export function mergeRoundMetrics(rounds: readonly ArmFigures[], weights: readonly number[] = []): ArmFigures {
-  const meanOf: Mean = (values) => {
+  const mean: Mean = (values) => {
     const known = values.flatMap((value, at) => (typeof value === "number" ? { value, weight: weights[at] ?? 1 } : []));
     const total = sum(known, ({ weight }) => weight);
     return total === 0 ? null : sum(known, ({ value, weight }) => value * weight) / total;
   };
-  const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
-  const [backlogs, grants, usages] = [
-    ifAllDefined(valuesOf("backlog")),
-    ifAllDefined(valuesOf("grant")),
-    ifAllDefined(valuesOf("redisUsage")),
-  ];
-  const bursts = ifAllDefined(valuesOf("acquireInBursts"));
-  const releases = ifAllDefined(valuesOf("release"));
-  const references = ifAllDefined(valuesOf("reference"));
-  const [hotKeys, machines] = [ifAllDefined(valuesOf("hotKeys")), ifAllDefined(valuesOf("machine"))];
-  return {
-    jobs: addJobs(valuesOf("jobs")),
-    throughputPerMin: meanOf(valuesOf("throughputPerMin")) ?? 0,
-    backlog: backlogs && sumFields(backlogs, "grewBy", "arrived"),
-    grant: grants && mergeLatencies(grants),
-    redisUsage: usages && addUsages(usages),
-    acquire: mergeLatencies(valuesOf("acquire")),
-    acquireOutsideFaults: mergeLatencies(valuesOf("acquireOutsideFaults")),
-    acquireInBursts: bursts && mergeLatencies(bursts),
-    release: releases && mergeLatencies(releases),
-    reference: references && {
-      besideAcquire: mergeLatencies(references.map(({ besideAcquire }) => besideAcquire)),
-      besideRelease: mergeLatencies(references.map(({ besideRelease }) => besideRelease)),
-    },
-    response: mergeLatencies(valuesOf("response")),
-    service: mergeLatencies(valuesOf("service")),
-    starts: {
-      ...sumFields(valuesOf("starts"), "late", "dropped", "droppedInFaults"),
-      lateP50Ms: null,
-      lateP99Ms: null,
-    },
-    ...sumFields(rounds, "refusedDeliveries", "crashes"),
-    cyclesPerSecond: meanOf(valuesOf("cyclesPerSecond")),
-    ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
-    leases: addLeases(rounds.flatMap(({ leases }) => leases ?? [])),
-    hotKeys: hotKeys && addHotKeys(hotKeys, meanOf),
-    machine: machines && addMachineUsages(machines, meanOf),
-    failover: addFailovers(rounds.flatMap(({ failover }) => failover ?? [])),
-  };
+  function mergeFigure<Name extends keyof ArmFigures>(name: Name): [Name, ArmFigures[Name]] {
+    const values = rounds.map((round) => round[name]);
+    return [name, MERGES[name](values, mean)];
+  }
+  const names = Object.keys(MERGES) as (keyof ArmFigures)[];
+  return Object.fromEntries(names.map(mergeFigure)) as ArmFigures;
 }
-
-/** The mean of one figure over the rounds that have it. */
-type Mean = (values: readonly (number | null | undefined)[]) => number | null;
 
 /** Returns the per-round values only if none is missing, because a sum over some of the rounds would be misleading. */
 function ifAllDefined<Value>(values: readonly (Value | undefined)[]): Value[] | undefined {
@@ -94,16 +113,14 @@ function addHotKeys(rounds: readonly HotKeyFigures[], mean: Mean): HotKeyFigures
   };
 }
 
-function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures | undefined {
-  if (rounds.length === 0) return undefined;
+function addFailovers(rounds: readonly FailoverFigures[]): FailoverFigures {
   return {
     downtime: mergeLatencies(rounds.map(({ downtime }) => downtime)),
     ...sumFields(rounds, "heldLocks", "lostLocks"),
   };
 }
 
-function addLeases(rounds: readonly LeaseFigures[]): LeaseFigures | undefined {
-  if (rounds.length === 0) return undefined;
+function addLeases(rounds: readonly LeaseFigures[]): LeaseFigures {
   return {
     longestUnrenewedMs: Math.max(...rounds.map(({ longestUnrenewedMs }) => longestUnrenewedMs)),
     crashWait: mergeLatencies(rounds.map(({ crashWait }) => crashWait)),
@@ -147,21 +164,18 @@ export function hasGrowingBacklog({ backlog }: Pick<ArmFigures, "backlog">): boo
   );
 }
 
-function addContention(rounds: readonly LockContentionMetrics[]): Pick<ArmFigures, "contention"> {
-  if (rounds.length === 0) return {};
+function addContention(rounds: readonly LockContentionMetrics[]): LockContentionMetrics {
   const traced = rounds.flatMap(({ commandsPerHold }) => commandsPerHold ?? []);
   const orphans = rounds.flatMap(({ longestOrphanMs }) => longestOrphanMs ?? []);
   return {
-    contention: {
-      waits: mergeLatencies(rounds.map(({ waits }) => waits)),
-      nextGrants: mergeLatencies(rounds.map(({ nextGrants }) => nextGrants)),
-      ...sumFields(rounds, "splitVotes", "unseenDeadGrants"),
-      commandsPerHold:
-        traced.length === 0
-          ? null
-          : { ...sumFields(traced, "holds", "total"), most: Math.max(...traced.map(({ most }) => most)) },
-      longestOrphanMs: orphans.length === 0 ? null : Math.max(...orphans),
-    },
+    waits: mergeLatencies(rounds.map(({ waits }) => waits)),
+    nextGrants: mergeLatencies(rounds.map(({ nextGrants }) => nextGrants)),
+    ...sumFields(rounds, "splitVotes", "unseenDeadGrants"),
+    commandsPerHold:
+      traced.length === 0
+        ? null
+        : { ...sumFields(traced, "holds", "total"), most: Math.max(...traced.map(({ most }) => most)) },
+    longestOrphanMs: orphans.length === 0 ? null : Math.max(...orphans),
   };
 }
 

@@ -1,4 +1,5 @@
 // The servers and worker processes that all phases of a lock run share.
+import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
@@ -42,10 +43,12 @@ export async function startServersAndWorkerPool(options: ResourceOptions): Promi
   const sharesResources = plan.load.kind === "open" && hosts === undefined && !isSweep;
   const count = sharesResources ? countServerSets(options) : 1;
   const opened = await startServerSets(options, Array(count).fill(runId));
+  const [servers, ...spareServers] = opened;
+  assert(servers, "a run has at least one set of servers");
   const pool = createWorkerPool(undefined, canReuseWorkerProcess);
   return {
-    servers: opened[0] as RunServers,
-    spareServers: opened.slice(1),
+    servers,
+    spareServers,
     startProcess: sharesResources ? pool.start : startWorkerProcess,
     async closeSpares() {
       // Keep one extra process to send the latency benchmark's reference PINGs.
