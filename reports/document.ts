@@ -76,13 +76,16 @@ export type ReportBlock =
   /** An HTML-only chart. Other formats show `instead`, if it is set. */
   | { picture: () => Markup; instead?: ReportBlock | undefined };
 
+/** `left` is for a name or a word, `right` for a figure, and `text` for a longer text that may take several lines. */
+export type ColumnAlignment = "left" | "right" | "text";
+
+export const repeatColumn = (alignment: ColumnAlignment, count: number): ColumnAlignment[] =>
+  Array(count).fill(alignment);
+
 export interface ReportTable {
   head: readonly TableCell[];
-  /**
-   * The table's column layout, with one letter per column. l: a name or a word; r: a figure; t: a longer text, which
-   * may take several lines.
-   */
-  align: string;
+  /** One entry for each column. */
+  align: readonly ColumnAlignment[];
   /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */
   rows: readonly (readonly TableCell[])[];
   /** A fallback table with fewer columns, for narrow terminals. */

@@ -83,7 +83,9 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
     return [name, { text: `${sign} ${propertyStateLabel(state)}`, tone }, detail];
   });
   return [
-    cells.length > 0 ? renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }) : "",
+    cells.length > 0
+      ? renderTable({ head: ["Property", "State", "Evidence"], align: ["left", "left", "text"], rows: cells })
+      : "",
     ...rows
       .filter(({ evidence }) => evidence.length > 0)
       .slice(0, maxDefects)
@@ -132,7 +134,7 @@ function renderTable({ head, align, rows }: ReportTable): string {
   const left = rows.length - maxRows;
   return [
     line(heads),
-    line(head.map((_, index) => (align[index] === "r" ? "--:" : ":--"))),
+    line(head.map((_, index) => (align[index] === "right" ? "--:" : ":--"))),
     ...rows.slice(0, maxRows).map((row) => line(head.map((_, index) => renderCell(row[index] ?? "")))),
     ...(left > 0 ? [`\n${formatNumber(left)} more rows are in \`report.html\`.`] : []),
   ].join("\n");

@@ -11,6 +11,7 @@ import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import { ASSUMPTIONS_PROPERTY } from "../../harness/verdict/property.ts";
 import { nameOfTrial } from "../defects/app.ts";
 import type { ReportBlock, ReportDocument, TableCell } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import {
   escapeAndTruncate,
   formatDuration,
@@ -93,7 +94,7 @@ function stepTable(crashes: CrashSteps): ReportBlock[] {
   const note =
     '"Back within" is an upper bound. Holdfast advances the clocks in jumps, so the job may be picked up again much sooner.';
   const table: ReportBlock = {
-    table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows },
+    table: { head: ["Killed after", "Job", "Back within", "Failure"], align: ["text", "left", "right", "left"], rows },
   };
   const { ignored = [] } = crashes;
   const ignoredLines = [...new Set(ignored.map(({ reason }) => reason))].map((reason) => {
@@ -130,7 +131,13 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly FaultTrialOut
     : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
   return [
-    { table: { head, align: areCounted ? "lrrrrrl" : "lrrrl", rows } },
+    {
+      table: {
+        head,
+        align: areCounted ? ["left", ...repeatColumn("right", 5), "left"] : ["left", "right", "right", "right", "left"],
+        rows,
+      },
+    },
     ...overlap,
     ...(outcomes.length > 0 ? [details] : []),
   ];
@@ -152,7 +159,15 @@ function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): ReportBlo
       ...(hasRequests ? requestCells(requests) : []),
     ]);
   const head = ["Fault", "The program", "Recovered after", ...(hasRequests ? ["p50 / p99", "Answers"] : [])];
-  return [{ table: { head, align: hasRequests ? "llrrt" : "llr", rows } }];
+  return [
+    {
+      table: {
+        head,
+        align: hasRequests ? ["left", "left", "right", "right", "text"] : ["left", "left", "right"],
+        rows,
+      },
+    },
+  ];
 }
 
 function requestCells(requests: FaultOutcome["requests"]): TableCell[] {

@@ -29,7 +29,7 @@ export function buildBenchReport(result: BenchResult): ReportDocument {
 function benchmarkTable(benchmarks: readonly Benchmark[]): ReportTable {
   return {
     head: ["Benchmark", "p50", "p99", "Samples", "Ratio", "Goal"],
-    align: "lrrrtt",
+    align: ["left", "right", "right", "right", "text", "text"],
     rows: benchmarks.map((one) => [
       escapeAndTruncate(one.name, 60),
       formatValueWithUnit(one.p50, one.unit),

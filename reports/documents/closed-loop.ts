@@ -1,5 +1,6 @@
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportSection, ReportTable } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { formatDuration, formatMs, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { dotPlotWithRanges } from "../html/charts/bars.ts";
 import { renderTabGroup } from "../html/components.ts";
@@ -23,7 +24,7 @@ export const isClosedLoop = ({ arms }: LockResult): boolean =>
 export function closedLoopTable({ arms }: LockResult): ReportTable {
   return {
     head: ["", ...arms.map(lockColumnHeading)],
-    align: `l${"r".repeat(arms.length)}`,
+    align: ["left", ...repeatColumn("right", arms.length)],
     rows: chooseLoadMetrics(arms).map((figure) => [
       loadMetricLabel(figure),
       ...arms.map((arm) => formatLoadMetric(figure, arm)),

@@ -78,12 +78,12 @@ function layOutRows(
   const unlisted = isBrief ? [] : all.filter((row) => row.word === "same" && !same.includes(row));
   const ofDeciding: ReportTable = {
     head: ["", ...valueHeadings(result), "Verdict", deciding.some(({ change }) => change) ? "Change" : ""],
-    align: "trrll",
+    align: ["text", "right", "right", "left", "left"],
     rows: deciding.map((row) => [row.name, ...valueCells(row), wordCell(row), row.change]),
   };
   const ofInformative: ReportTable = {
     head: ["Noisy, so only for information", ...valueHeadings(result)],
-    align: "trr",
+    align: ["text", "right", "right"],
     rows: informative.map((row) => [row.name, ...valueCells(row)]),
   };
   const asBlocks = (table: ReportTable): ReportBlock[] => (table.rows.length > 0 ? [{ table }] : []);

@@ -1,6 +1,8 @@
 // The section of a trend's report that follows each deciding figure over the runs.
+
 import type { Trend } from "../../harness/results/compare-schema.ts";
 import type { ReportSection, ReportTable } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { type TrendLine, trendChart } from "../html/charts/trend.ts";
 import { html } from "../html/markup.ts";
@@ -47,7 +49,7 @@ export function trendSection(trend: Trend, rows: readonly FigureRow[]): ReportSe
 
 const runTable = ({ runs }: Trend, lines: readonly TrendLine[]): ReportTable => ({
   head: ["Run", ...lines.map(({ name }) => name), "Started (UTC)", "Commit", "Result"],
-  align: `l${"r".repeat(lines.length)}llt`,
+  align: ["left", ...repeatColumn("right", lines.length), "left", "left", "text"],
   rows: runs.map((run, index) => [
     String(index + 1),
     ...lines.map(({ values, format, beganAt }) => ({

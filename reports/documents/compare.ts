@@ -92,7 +92,7 @@ function noise(result: CompareResult): ReportBlock[] {
     formatPercent(threshold),
   ]);
   return [
-    { table: { head: ["Metric", "Noise", "Suggested threshold"], align: "lrr", rows } },
+    { table: { head: ["Metric", "Noise", "Suggested threshold"], align: ["left", "right", "right"], rows } },
     ...(flags.length === 0
       ? ["The default thresholds are sufficient on this machine."]
       : ["Suggested thresholds for this machine:", { code: flags.join(" ") }]),
@@ -112,7 +112,7 @@ function figureBlocks(rows: readonly FigureRow[], result: CompareResult): Report
   const evidence = [...new Set(judged.flatMap(({ metric }) => metric.evidence ?? []))];
   const ofOthers: ReportTable = {
     head: ["", ...valueHeadings(result), "Why"],
-    align: "trrt",
+    align: ["text", "right", "right", "text"],
     rows: others.map((row) => [row.name, ...valueCells(row), escapeAndTruncate(row.metric.note ?? "", 120)]),
   };
   return [
@@ -146,7 +146,7 @@ function ruleTable(rows: readonly FigureRow[], result: CompareResult): ReportTab
       "Plausible change",
       ...(hasTests ? ["p"] : []),
     ],
-    align: "tlrrllrr",
+    align: ["text", "left", "right", "right", "left", "left", "right", "right"],
     rows: rows.map((row) => [
       row.name,
       wordCell(row),
@@ -199,7 +199,13 @@ function sides(result: CompareResult): ReportBlock[] {
     ]),
   ];
   return [
-    { table: { head: ["", ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label)], align: "ltt", rows } },
+    {
+      table: {
+        head: ["", ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label)],
+        align: ["left", "text", "text"],
+        rows,
+      },
+    },
     { details: "Rerun either side", blocks: both.map(({ replay }) => ({ code: replay })) },
   ];
 }

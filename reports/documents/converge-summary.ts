@@ -52,7 +52,7 @@ function baselineTable({ baseline, crdts: [crdt] }: ConvergeResult): ReportTable
   ]);
   return {
     head: ["", "last writer wins", `${escapeAndTruncate(crdt.name, 60)} (CRDT)`],
-    align: "lrr",
+    align: ["left", "right", "right"],
     rows: [[`Schedules with a lost update, of ${formatNumber(baseline.schedules)}`], ...rows],
   };
 }
@@ -65,7 +65,7 @@ function typeTable({ crdts }: ConvergeResult): ReportTable {
   const more = [`${plural(rows.length - MAX_ROWS + 1, "more data type")} in the report`];
   return {
     head: ["", "Schedules", "Events", "Schedules/s"],
-    align: "lrrr",
+    align: ["left", "right", "right", "right"],
     rows: rows.length > MAX_ROWS ? [...rows.slice(0, MAX_ROWS - 1), more] : rows,
   };
 }

@@ -76,7 +76,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): ReportSe
   const cell = (lost: number): TableCell => ({ text: formatNumber(lost), tone: lost > 0 ? "bad" : "good" });
   const table: ReportTable = {
     head: ["Fault", `Last writer wins (${escapeAndTruncate(rows, 60)})`, `CRDT (${escapeAndTruncate(crdt.name, 60)})`],
-    align: "lrr",
+    align: ["left", "right", "right"],
     rows: faults.map((each) => [escapeAndTruncate(each.fault, 60), cell(each.baseline), cell(each.subject)]),
   };
   const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${escapeAndTruncate(text, 200)}`) ?? [];
@@ -100,7 +100,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): ReportSe
 
 const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): ReportTable => ({
   head: ["Data type", "Verdict", "Schedules", "Events", "Schedules/s", "Time", "Found"],
-  align: "llrrrrt",
+  align: ["left", "left", "right", "right", "right", "right", "text"],
   rows: crdts.map((crdt) => [
     escapeAndTruncate(crdt.name, 60),
     crdtVerdict(crdt) === "held" && (status === "interrupted" || status === "unknown")
@@ -117,7 +117,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
 /** The table of the data types that are broken on purpose. */
 const mutantTable = (crdts: readonly ConvergeCrdt[]): ReportTable => ({
   head: ["Broken on purpose", "Verdict", "Oracle", "Schedules until found", "Shrunk to"],
-  align: "lltrr",
+  align: ["left", "left", "text", "right", "right"],
   rows: crdts.map((crdt) => {
     const { name, mutant, failures, schedules } = crdt;
     const shouldBe = (mutant?.caughtBy ?? []).map((oracle) => escapeAndTruncate(oracle, 60)).join(" or ");

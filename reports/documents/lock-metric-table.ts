@@ -1,4 +1,5 @@
 // The metrics of a lock run as a table, each under the conditions in which it was measured.
+
 import {
   allLockMetrics,
   type CountMetric,
@@ -14,6 +15,7 @@ import {
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { ReportTable, TableCell } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { formatMs, formatNumber, formatPercent, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";
@@ -87,7 +89,7 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
       : [[{ text: describeMeasurementPhase(phase, result), tone: "strong" }], ...own.map(indent)];
   });
   if (rows.length === 0) return undefined;
-  const table = {
+  const table: ReportTable = {
     head: [
       "",
       ...locksAndMainBaseline(result).map((arm) => {
@@ -96,10 +98,10 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
         return arm.role !== "lock" ? label : label === "lock" ? "with lock" : `lock ${label}`;
       }),
     ],
-    align: `l${"r".repeat(columns.length)}`,
+    align: ["left", ...repeatColumn("right", columns.length)],
     rows,
   };
-  return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
+  return { ...table, narrow: { ...table, align: table.align.with(0, "text") } };
 }
 
 function rowsOf(metric: LockMetric, columns: readonly LockMeasurements[]): Row[] {

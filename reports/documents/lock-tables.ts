@@ -2,6 +2,7 @@ import { commandsPerJob } from "../../harness/results/add-figures.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportTable, TableCell, TextTone } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { lockOrBaselineTitle } from "../summary/lock.ts";
 import { describeDuplicates } from "../summary/lock-figures.ts";
@@ -51,7 +52,7 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): ReportTab
       "In the rounds",
       ...arms.map((arm) => ({ text: lockOrBaselineTitle(arm).name, small: lockOrBaselineTitle(arm).role })),
     ],
-    align: `l${"r".repeat(arms.length)}`,
+    align: ["left", ...repeatColumn("right", arms.length)],
     rows: rows.map(({ label, hint, part, key, cell }) => [
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
       ...arms.map(cell),
@@ -229,7 +230,7 @@ export const roundsTable = ({ arms }: LockResult): ReportTable => ({
     "Done during the load, jobs/min",
     "Starts late, p99",
   ],
-  align: "lrrrrrrrrr",
+  align: ["left", ...repeatColumn("right", 9)],
   rows: arms
     .flatMap((arm) => arm.rounds.map((round) => ({ ...round, name: lockOrBaselineTitle(arm).name })))
     .slice(0, maxRounds)

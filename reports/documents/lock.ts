@@ -251,7 +251,7 @@ export function faultDetails(faults: readonly FaultRecord[]): ReportBlock[] {
     {
       details: `Every fault, as it happened (${formatNumber(faults.length)})`,
       blocks: [
-        { table: { head, align: "lltlrrrt", rows } },
+        { table: { head, align: ["left", "left", "text", "left", "right", "right", "right", "text"], rows } },
         ...(left > 0 ? [`${formatNumber(left)} more are in result.json.`] : []),
       ],
     },

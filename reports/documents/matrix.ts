@@ -3,6 +3,7 @@ import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-sche
 import type { Defect } from "../defects/defect.ts";
 import { describeCause } from "../defects/history.ts";
 import type { ReportBlock, ReportDocument, ReportTable } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import { clipFaultsToEvidence } from "../evidence/lanes.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd } from "../format.ts";
@@ -69,7 +70,7 @@ const gridOf = (result: MatrixResult, locks: readonly Lock[]): ReportBlock[] =>
 
 const gridTable = (result: MatrixResult, locks: readonly Lock[]): ReportTable => ({
   head: ["Case", ...locks.map(({ name }) => escapeAndTruncate(name, 40))],
-  align: `l${"t".repeat(locks.length)}`,
+  align: ["left", ...repeatColumn("text", locks.length)],
   rows: result.scenarios.map(({ name }) => [
     escapeAndTruncate(name, 60),
     ...locks.map((lock) => {
@@ -115,7 +116,7 @@ const nameOf = ({ lock, scenario }: MatrixCell): string =>
 
 const selfTestTable = (cases: NonNullable<MatrixResult["selfTest"]>): ReportTable => ({
   head: ["Lock", "Case", "To be found by", "Verdict"],
-  align: "lltl",
+  align: ["left", "left", "text", "left"],
   rows: cases.map(({ lock, scenario, checks, verdict }) => [
     escapeAndTruncate(lock, 60),
     escapeAndTruncate(scenario, 60),
@@ -126,7 +127,7 @@ const selfTestTable = (cases: NonNullable<MatrixResult["selfTest"]>): ReportTabl
 
 const summaries = (what: string, all: readonly { name: string; summary: string }[]): ReportTable => ({
   head: [what, "Summary"],
-  align: "lt",
+  align: ["left", "text"],
   rows: all.map(({ name, summary }) => [escapeAndTruncate(name, 60), escapeAndTruncate(summary, 400)]),
 });
 

@@ -27,7 +27,7 @@ export function buildSimulationSuiteReport(
   });
   return {
     ...buildSimulationReport(result),
-    figures: { head: ["simulation", "verdict", "schedules"], align: "llr", rows },
+    figures: { head: ["simulation", "verdict", "schedules"], align: ["left", "left", "right"], rows },
     sections: [coverageSection(covered)],
   };
 }

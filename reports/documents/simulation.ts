@@ -52,7 +52,7 @@ function showRoutes(routes: readonly HttpRouteOutcome[]): ReportTable {
       escapeAndTruncate(second ? `Raced with ${second}. ${detail}` : detail, 400),
     ];
   });
-  return { head, rows, align: "llt", narrow: { head, rows, align: "tlt" } };
+  return { head, rows, align: ["left", "left", "text"], narrow: { head, rows, align: ["text", "left", "text"] } };
 }
 
 function describeShards({ shard, shards }: SimulationResult): string {

@@ -1,8 +1,9 @@
 // The first screen of a sweep under faults, such as `--sweep ttl`: for each value, the duplicates and the wait after a
 // crash.
+
 import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
 import { countPreventableDuplicates, TTL_MARGIN } from "../../harness/results/ttl.ts";
-import { cellText, type ReportDocument, type ReportTable, type TableCell } from "../document.ts";
+import { cellText, type ReportDocument, type ReportTable, repeatColumn, type TableCell } from "../document.ts";
 import { formatDuration, formatNumber, MISSING_VALUE_DASH, plural } from "../format.ts";
 import { describeDuplicates, explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
 import { formatSweptValue, listSweepSeries, nameSweptOption } from "../summary/sweep.ts";
@@ -67,7 +68,7 @@ function tableOf(sweep: ParameterSweep): ReportTable {
       nameSweptOption(of),
       ...columns.map(({ series, name }) => ({ small: lockColumnHeading(series[0]!), text: name })),
     ],
-    align: `l${"r".repeat(columns.length)}`,
+    align: ["left", ...repeatColumn("right", columns.length)],
     rows,
   };
 }

@@ -7,6 +7,7 @@ import {
 } from "../../harness/results/lock-schema.ts";
 import { findMissedLimit } from "../../harness/results/sweep.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
+import { repeatColumn } from "../document.ts";
 import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
 import type { ChartLimit } from "../html/charts/figure.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
@@ -114,7 +115,7 @@ function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): Repor
       ...(hasJobs ? [""] : []),
       ...figures.map(({ name: [small, text] }) => ({ small, text })),
     ],
-    align: `l${"r".repeat(figures.length + 1)}`,
+    align: ["left", ...repeatColumn("right", figures.length + 1)],
     rows: points.map((point) => [
       formatSweptValue(of, point.value),
       ...(hasJobs ? [backlog(point)] : []),
@@ -143,7 +144,7 @@ function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
   });
   return rows.length === 0
     ? undefined
-    : { head: ["", "Sustained", "Not sustained", "Bottleneck"], align: "lrrl", rows };
+    : { head: ["", "Sustained", "Not sustained", "Bottleneck"], align: ["left", "right", "right", "left"], rows };
 }
 
 /**

@@ -91,7 +91,11 @@ export function addWorkerRows(document: ReportDocument, result: AppResult, { job
     ...trials.filter(({ round }) => round > 0).map((trial) => [nameTrial(trial), showTrial(trial)]),
   ];
   // Above a defect, the table is as short as it can be.
-  const table: ReportTable = { head: [hasFailed ? "" : "Situation", "The job's effect"], align: "ll", rows: cells };
+  const table: ReportTable = {
+    head: [hasFailed ? "" : "Situation", "The job's effect"],
+    align: ["left", "left"],
+    rows: cells,
+  };
   const figures = cells.length > 0 ? table : undefined;
   const isStepped = isOnlyStepped(result);
   const untested = {

@@ -133,10 +133,10 @@ function renderTable(title: string, { head, align, rows }: ReportTable, isStacke
   const headOf = (index: number) =>
     isStacked && cellText(head[index] ?? "") !== "" && html` data-head="${cellText(head[index]!)}"`;
   const classOf = (index: number) =>
-    align[index] === "r" ? html` class="num"` : align[index] === "t" && html` class="text"`;
+    align[index] === "right" ? html` class="num"` : align[index] === "text" && html` class="text"`;
   const heads = head.map((cell, index) => {
     const small = typeof cell === "object" && cell.small !== undefined && html`<small>${cell.small}</small>`;
-    return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${cellText(cell)}</th>`;
+    return html`<th scope="col"${align[index] === "right" && html` class="num"`}>${small}${cellText(cell)}</th>`;
   });
   const body = rows.map((row) => {
     const [first = "", ...cells] = row;

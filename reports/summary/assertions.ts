@@ -21,7 +21,7 @@ export function assertionTable({ assertions = [] }: LockResult): ReportTable | u
       `${OPERATOR_WORDS[row.operator]} ${formatLimit(row)}`,
     ];
   });
-  return { head: ["Limit on", "measured", "must be"], align: "lrl", rows };
+  return { head: ["Limit on", "measured", "must be"], align: ["left", "right", "left"], rows };
 }
 
 /** Whether only limits keep a run from passing. Their messages are then the verdict's reason, and its headline. */

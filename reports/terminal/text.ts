@@ -109,12 +109,12 @@ export function renderTable({ head, align, rows, narrow }: ReportTable, paint: T
 }
 
 /** Narrows the text columns until the table fits, the widest column first. */
-function shrinkTexts(widths: number[], align: string, width: number): void {
+function shrinkTexts(widths: number[], align: ReportTable["align"], width: number): void {
   const total = () => widths.reduce((sum, one) => sum + one + gap, -gap);
   while (total() > width) {
-    const longest = Math.max(...widths.filter((_, index) => align[index] === "t"));
+    const longest = Math.max(...widths.filter((_, index) => align[index] === "text"));
     if (longest <= narrowestText) return;
-    widths[widths.findIndex((one, index) => one === longest && align[index] === "t")] = longest - 1;
+    widths[widths.findIndex((one, index) => one === longest && align[index] === "text")] = longest - 1;
   }
 }
 
@@ -139,17 +139,19 @@ function renderRow(
   row: readonly TableCell[],
   part: readonly number[],
   widths: readonly number[],
-  align: string,
+  align: ReportTable["align"],
   paint: TerminalStyles,
 ): string {
   const cells = part.map((index) => {
     const cell = row[index] ?? "";
     const lines =
-      align[index] === "t" ? wrapText(cellText(cell), widths[index]!) : [cellText(cell).replaceAll("\u00a0", " ")];
+      align[index] === "text" ? wrapText(cellText(cell), widths[index]!) : [cellText(cell).replaceAll("\u00a0", " ")];
     return typeof cell === "string" ? lines : lines.map((line) => paint.tone(cell.tone ?? "plain", line));
   });
   const lines = Array.from({ length: Math.max(...cells.map(({ length }) => length)) }, (_, line) =>
-    part.map((index, place) => (align[index] === "r" ? padStart : padEnd)(cells[place]?.[line] ?? "", widths[index]!)),
+    part.map((index, place) =>
+      (align[index] === "right" ? padStart : padEnd)(cells[place]?.[line] ?? "", widths[index]!),
+    ),
   );
   return lines.map((one) => one.join(" ".repeat(gap)).trimEnd()).join("\n");
 }

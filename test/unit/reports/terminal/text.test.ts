@@ -44,7 +44,7 @@ it("a wrapped paragraph indents every line after the first", () => {
 describe("a terminal table", () => {
   const table = {
     head: ["Lock", "Runs", "What happened"],
-    align: "lrt",
+    align: ["left", "right", "text"],
     rows: [["set-nx", "1,200", "a worker held the lock for longer than its lease"]],
   };
   const lines = (width: number) => renderTable(table, createTerminalStyles(false), width).split("\n");
@@ -62,7 +62,7 @@ describe("a terminal table", () => {
   });
 
   it("a terminal table falls back to fewer columns only if wrapping is not enough", () => {
-    const both = { ...table, narrow: { head: ["Lock"], align: "l", rows: [["short"]] } };
+    const both = { ...table, narrow: { head: ["Lock"], align: ["left"], rows: [["short"]] } };
     const render = (width: number) => renderTable(both, createTerminalStyles(false), width).split("\n");
     expect(render(50)).toEqual(lines(50));
     expect(render(20)).toEqual(["Lock", "─────", "short"]);
