@@ -20,7 +20,7 @@ import {
   type Targeting,
 } from "./fault-points.ts";
 import { HeldWorker, MAX_STDOUT_LAG_MS, POLL_MS } from "./held-worker.ts";
-import { type InjectedFault, inject, type ProfiledTestbed, parseFault, until } from "./testbed.ts";
+import { type InjectedFault, inject, type ProfiledTestbed, parseFault, until } from "./real-testbed.ts";
 
 /** How long a worker may take to start and to get a job, in ms. */
 const WAIT_FOR_JOB_TIMEOUT_MS = 15_000;

@@ -2,7 +2,7 @@
 import { listWorkers } from "../../service/plan.ts";
 import type { Profile } from "../infer/profile.ts";
 import { createTrafficGate } from "./held-worker.ts";
-import { type ProfiledTestbed, until } from "./testbed.ts";
+import { type ProfiledTestbed, until } from "./real-testbed.ts";
 
 const MAX_BACKLOG_JOBS = 4;
 /** The backlog is sized so that one worker can finish it in this time, which is far below the shutdown grace period. */

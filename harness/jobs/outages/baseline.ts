@@ -10,8 +10,8 @@ import { formatWorkerName } from "../record/evidence.ts";
 import { waitForLateJobs } from "../trial/late-jobs.ts";
 import { areWorkersIdle, holdsJobLock, readQueueSizes, sum } from "../trial/progress.ts";
 import { verifyCronSchedule } from "../trial/verify-cron-schedule.ts";
+import { type RealTestbed, type RoundSpec, until } from "./real-testbed.ts";
 import { hasConnected, wrongRedisError } from "./start.ts";
-import { type RealTestbed, type RoundSpec, until } from "./testbed.ts";
 import { runCronBaseline } from "./tick-baseline.ts";
 
 /** The fault-free run stops waiting for its remaining jobs after this long without any progress. */

@@ -13,9 +13,9 @@ import { mayHaveEffects, type Profile, takesJobs } from "../infer/profile.ts";
 import { getSituation } from "../situations.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import type { TargetedFault } from "./fault-points.ts";
+import { LONGER_THAN_CLIENT_TIMEOUT_MS, RECEIVER_HANG_FAULT_NAME } from "./real-testbed.ts";
 import { isSentinelOrCluster } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
-import { LONGER_THAN_CLIENT_TIMEOUT_MS, RECEIVER_HANG_FAULT_NAME } from "./testbed.ts";
 import { listCronFaultTrials, listSkippedCronFaults } from "./tick-trials.ts";
 
 interface FaultPlanInput {

@@ -1,6 +1,6 @@
 import { type AppPlan, findTimetable } from "../../service/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { ExpectedBehavior } from "../trial/testbed.ts";
+import type { ExpectedBehavior } from "../trial/trial-testbed.ts";
 import type { AppServers } from "./servers.ts";
 
 /** With this many random keys, each of a cluster's three shards gets at least one with 99% probability. */

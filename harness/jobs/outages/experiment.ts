@@ -18,13 +18,13 @@ import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts
 import { listWorkerPids } from "./machine.ts";
 import { Outside } from "./outside.ts";
 import { ProducerThrottle } from "./producer-turns.ts";
+import type { RoundSpec } from "./real-testbed.ts";
 import { playRound } from "./round.ts";
 import { explainSequentialRerun, RoundQueue } from "./round-queue.ts";
 import type { RoundOptions, RoundPhase } from "./round-resources.ts";
 import { DEFAULT_REDIS_PORT } from "./servers.ts";
 import { findSourceLines, learnJobCalls } from "./side-rounds.ts";
 import { makeFaultRound, userFaultsRound } from "./steps.ts";
-import type { RoundSpec } from "./testbed.ts";
 
 export interface ExperimentOptions
   extends ServerSetOptions,

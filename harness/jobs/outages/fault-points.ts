@@ -6,7 +6,7 @@ import { type JobWrite, matchesWrite } from "../infer/job-writes.ts";
 import { toSignatureWithReply } from "../infer/profile.ts";
 import { kindOf, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import type { ProfiledTestbed } from "./testbed.ts";
+import type { ProfiledTestbed } from "./real-testbed.ts";
 
 /**
  * A fault that must hit a worker during a job. A signal would arrive too late for a short job, so the proxy holds each

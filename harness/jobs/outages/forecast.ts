@@ -1,8 +1,8 @@
 // Orders the fault tests of a real run and estimates their duration, for the progress line and to warn about a long
 // run.
 import { formatNanoseconds } from "../../core/words.ts";
+import type { RoundSpec } from "./real-testbed.ts";
 import type { PlannedTrial } from "./steps.ts";
-import type { RoundSpec } from "./testbed.ts";
 
 const WORKER_STARTUP_MS = 2_000;
 /**

@@ -7,7 +7,7 @@ import { listEffects, type SteppedEffect } from "../../service/record/events.ts"
 import type { Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import type { Targeting } from "./fault-points.ts";
-import { parseFault, type RealTestbed, until } from "./testbed.ts";
+import { parseFault, type RealTestbed, until } from "./real-testbed.ts";
 
 export const POLL_MS = 20;
 /** How long it may take for a line that a worker prints to reach Holdfast. */

@@ -15,7 +15,7 @@ import type { CronJobProfile } from "../infer/tick-profile.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { holdsJobLock, MISSING_JOB_WAIT_MS } from "../trial/progress.ts";
-import { msToNs, nsToMs, type TrialTestbed } from "../trial/testbed.ts";
+import { msToNs, nsToMs, type TrialTestbed } from "../trial/trial-testbed.ts";
 import { listWorkerPids } from "./machine.ts";
 
 const MIN_STARTUP_MS = 3_000;

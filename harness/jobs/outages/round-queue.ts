@@ -2,7 +2,7 @@
 // alone if that may have affected them.
 import { HarnessError } from "../../core/errors.ts";
 import type { RoundVerdict } from "./judge-round.ts";
-import type { RoundSpec } from "./testbed.ts";
+import type { RoundSpec } from "./real-testbed.ts";
 
 export interface PlannedRound {
   /**

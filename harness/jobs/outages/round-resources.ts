@@ -19,15 +19,15 @@ import { ARM, Recorder } from "../../service/record/recorder.ts";
 import { type Environment, outputFile, runCommand, type Shell } from "../../service/shell.ts";
 import { startWorkers, type Workers } from "../../service/workers.ts";
 import { readJobs } from "../record/ledger.ts";
-import { createsOwnJobs } from "../trial/testbed.ts";
+import { createsOwnJobs } from "../trial/trial-testbed.ts";
 import type { ObservationOptions } from "./command-tracker.ts";
 import { makeExpectations } from "./expectations.ts";
 import { createFaultTriggers } from "./fault-triggers.ts";
 import { monitorCpuStalls } from "./machine.ts";
 import { type Observation, observeRound } from "./observe-round.ts";
 import type { ProducerThrottle } from "./producer-turns.ts";
+import { makeRealClock, type RealTestbed, type RoundSpec } from "./real-testbed.ts";
 import { hasConnected } from "./start.ts";
-import { makeRealClock, type RealTestbed, type RoundSpec } from "./testbed.ts";
 import { makeTimeControl } from "./time-control.ts";
 
 export interface RoundOptions

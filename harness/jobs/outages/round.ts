@@ -11,9 +11,9 @@ import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { MAX_DIAGNOSED_JOBS } from "../record/read-record.ts";
 import { moveToFirstTick, TickRunner } from "./moved-ticks.ts";
+import type { RealTestbed, RoundSpec } from "./real-testbed.ts";
 import { type RoundOptions, RoundResources } from "./round-resources.ts";
 import { rejectIfNeverConnected, untilStarted } from "./start.ts";
-import type { RealTestbed, RoundSpec } from "./testbed.ts";
 import { findStartDelayMs } from "./ticks.ts";
 
 interface PlayedRound {

@@ -10,9 +10,9 @@ import { findJobIdPlace, readJobCall } from "../../service/providers/job-calls.t
 import type { OutsideEffect } from "../../service/providers/stubs.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
 import { baselineRound } from "./baseline.ts";
+import type { RoundSpec } from "./real-testbed.ts";
 import { playRound } from "./round.ts";
 import type { RoundOptions } from "./round-resources.ts";
-import type { RoundSpec } from "./testbed.ts";
 
 type SideRoundOptions = Omit<RoundOptions, "round" | "profile" | "profiler">;
 

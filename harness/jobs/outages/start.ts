@@ -6,7 +6,7 @@ import { connectTo } from "../../service/http.ts";
 import { findTimetable, listRoles, servesHttp } from "../../service/plan.ts";
 import { quotedLines } from "../../service/shell.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
-import { type RealTestbed, until } from "./testbed.ts";
+import { type RealTestbed, until } from "./real-testbed.ts";
 
 /** How long a worker may take to connect to Redis or to open its HTTP port, on an idle machine. */
 const STARTUP_TIMEOUT_MS = 30_000;

@@ -18,7 +18,6 @@ import { withBacklog } from "./backlog.ts";
 import type { TargetedFault } from "./fault-points.ts";
 import { measureWorkerResourceUsage } from "./machine.ts";
 import type { TickRunner } from "./moved-ticks.ts";
-import { listFaultsOnSubscribers } from "./subscriber-nodes.ts";
 import {
   createFaultDriver,
   type InjectedFault,
@@ -27,7 +26,8 @@ import {
   parseFault,
   type RoundSpec,
   until,
-} from "./testbed.ts";
+} from "./real-testbed.ts";
+import { listFaultsOnSubscribers } from "./subscriber-nodes.ts";
 
 /**
  * The plan for testing one default fault. The fault either targets points within a job (`aims`), or is given in

@@ -9,10 +9,10 @@ import { listRoles } from "../../service/plan.ts";
 import { quotedLines } from "../../service/shell.ts";
 import { formatTime } from "../../service/timetable.ts";
 import { findCronClaimWrites } from "../infer/tick-profile.ts";
-import { nsToMs } from "../trial/testbed.ts";
+import { nsToMs } from "../trial/trial-testbed.ts";
 import { listWorkerPids } from "./machine.ts";
 import type { CronRunResult, TickRunner } from "./moved-ticks.ts";
-import type { RealTestbed } from "./testbed.ts";
+import type { RealTestbed } from "./real-testbed.ts";
 import { describeClockError, SHORTEN_CRON_PERIOD_HINT } from "./ticks.ts";
 
 /** The minimum time to wait for a cron job's first side effect, before concluding that the job did not run. */

@@ -2,9 +2,9 @@ import { listKeyCopies } from "../../redis/key-copies.ts";
 import { explainFixedProcesses } from "../../service/fixed-clock.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
-import type { TimeControl } from "../trial/testbed.ts";
+import type { TimeControl } from "../trial/trial-testbed.ts";
 import { listWorkerPids } from "./machine.ts";
-import type { RealTestbed } from "./testbed.ts";
+import type { RealTestbed } from "./real-testbed.ts";
 
 export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed): TimeControl {
   return {

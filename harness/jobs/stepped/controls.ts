@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../service/clock.ts";
 import { JUMPS_MS } from "../../service/clock-jumps.ts";
+import type { CrashTestbed } from "./crash-testbed.ts";
 import { FastClock } from "./fast-clock.ts";
 import { diffFields } from "./fields.ts";
 import { listFieldNames, type RecoveryChecker } from "./judge.ts";
@@ -13,7 +14,6 @@ import type { PlayedPeriod, Recovery } from "./recover.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { UntestableJob } from "./source/first-run.ts";
-import type { CrashTestbed } from "./testbed.ts";
 
 const toIdleLimitMs = (...gapsMs: number[]): number => 1.2 * Math.max(...gapsMs) + IDLE_TIMEOUT_MARGIN_MS;
 /** Two or three control runs can underestimate the spread of a random value, so an outlier gets this many more. */

@@ -13,6 +13,7 @@ import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
 import { CrashPointTester, toStory } from "./crash-point.ts";
+import { isSameRoute } from "./crash-testbed.ts";
 import { judgeExtraCalls } from "./extra-calls.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { hasResent, type RecoveryChecker } from "./judge.ts";
@@ -24,7 +25,6 @@ import type { PreparedJob, ShowActivity } from "./search.ts";
 import { listChangedData, type Snapshot } from "./snapshot.ts";
 import { type Staging, stageOnWorkers } from "./staging.ts";
 import { listWriteKinds } from "./stepper.ts";
-import { isSameRoute } from "./testbed.ts";
 
 /**
  * How long the provider delays its reply after SIGTERM, so that a worker which does not wait for its job exits first.

@@ -2,13 +2,13 @@
 // half an hour.
 import type { CrashStep } from "../../results/app-schema.ts";
 import type { CrashPointTester } from "./crash-point.ts";
+import { isSameRoute } from "./crash-testbed.ts";
 import { FAST_CLOCK_SPEED, FULL_FAST_WAIT_MS } from "./fast-clock.ts";
 import { hasFailedAttempt, isCompleted, usesKnownQueue } from "./job-state.ts";
 import { toState } from "./other-crashes.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { ShowActivity } from "./search.ts";
 import type { Snapshot } from "./snapshot.ts";
-import { isSameRoute } from "./testbed.ts";
 
 /** A job that retries this often in one attempt is taken never to give up. */
 const MAX_REFUSALS = 200;

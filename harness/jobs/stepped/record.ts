@@ -7,6 +7,7 @@ import { CRASH_IDS, REDELIVERED_ID } from "../../service/plan.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import { isBrieflyDelayed, listKnownJobs } from "../../service/queues/known-jobs.ts";
 import { findLibrary, hasRole } from "../../service/queues/queues.ts";
+import type { CrashTestbed } from "./crash-testbed.ts";
 import { listJobChildren } from "./job-children.ts";
 import { hasWaitingJob, isLeftJob } from "./job-state.ts";
 import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
@@ -14,7 +15,6 @@ import { UntestableJob, watchFirstRun } from "./source/first-run.ts";
 import { addJob } from "./source/producer.ts";
 import { listFollowUpQueues } from "./source/source.ts";
 import { createCommandStepper, type JobStep } from "./stepper.ts";
-import type { CrashTestbed } from "./testbed.ts";
 
 export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "isBackground" | "atMs"> {
   /** A label for the worker's last database commands before this crash point, for the report. */

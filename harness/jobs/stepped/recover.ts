@@ -14,6 +14,7 @@ import type { CheckFailure } from "../../service/host/user-checks.ts";
 import { type AppPlan, CRASH_IDS, explainEqualJobs } from "../../service/plan.ts";
 import { lacksStalledCheck } from "../../service/queues/bull-keys.ts";
 import { listKnownJobs } from "../../service/queues/known-jobs.ts";
+import type { CrashTestbed } from "./crash-testbed.ts";
 import { FAST_WAIT_MS, FastClock, FULL_FAST_WAIT_MS } from "./fast-clock.ts";
 import { hasOpenJob, isCompleted, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
@@ -23,7 +24,6 @@ import type { Snapshot } from "./snapshot.ts";
 import { addJob } from "./source/producer.ts";
 import { listWriteKinds } from "./stepper.ts";
 import { hasOwnData, isHeldByRedeliveringLibrary, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
-import type { CrashTestbed } from "./testbed.ts";
 
 export interface PlayedPeriod extends RecoveryPeriod {
   isFast?: boolean;

@@ -1,11 +1,11 @@
 // Lets the workers run freely, and watches the data until they have nothing left to do.
 import { keyPattern } from "../../redis/commands.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
+import type { CrashTestbed } from "./crash-testbed.ts";
 import { hasFailedAttempt, hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
 import type { JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import { hasOwnData } from "./stored-job.ts";
-import type { CrashTestbed } from "./testbed.ts";
 
 /** Polling slows down while the workers are idle, because each poll copies all data. */
 const POLL_INTERVAL_MS = { min: 40, max: 1_000 };

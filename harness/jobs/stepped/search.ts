@@ -6,6 +6,7 @@ import { type CrashStep, type CrashSteps, type ExtraCrashOutcome, isCrashFailure
 import { hasRole } from "../../service/queues/queues.ts";
 import { rerunJob } from "./controls.ts";
 import { CrashPointTester } from "./crash-point.ts";
+import { type CrashTestbed, MixedOutputError } from "./crash-testbed.ts";
 import { removeHeartbeats } from "./heartbeats.ts";
 import { usesKnownQueue } from "./job-state.ts";
 import { RecoveryChecker } from "./judge.ts";
@@ -14,7 +15,6 @@ import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts"
 import { runWorkers, type TimedJob } from "./run-workers.ts";
 import { listChangedData } from "./snapshot.ts";
 import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
-import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
 export type ShowActivity = (activity: string) => void;
 /** Receives the steps that have been tested so far. */

@@ -8,6 +8,7 @@ import { nameCall } from "../../service/providers/calls.ts";
 import { haveSameParameters } from "../../service/providers/idempotency-keys.ts";
 import type { IsOpen } from "../../service/providers/stubs.ts";
 import { CrashPointTester, toStory } from "./crash-point.ts";
+import { isSameRoute } from "./crash-testbed.ts";
 import { FAST_CLOCK_SPEED } from "./fast-clock.ts";
 import { hasFailedAttempt, hasOpenJob, isRetrying, usesKnownQueue } from "./job-state.ts";
 import { NOT_REACHED } from "./live-faults.ts";
@@ -15,7 +16,6 @@ import { type Obstacle, toState } from "./other-crashes.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers } from "./run-workers.ts";
 import type { PreparedJob, ShowActivity } from "./search.ts";
 import type { Snapshot } from "./snapshot.ts";
-import { isSameRoute } from "./testbed.ts";
 import { PROVIDER } from "./timeline.ts";
 
 /**

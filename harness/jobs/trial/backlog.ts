@@ -10,7 +10,7 @@ import {
   waitForJobs,
 } from "./progress.ts";
 import type { RecoveryOptions } from "./recovery-options.ts";
-import { createsOwnJobs, msToNs, type TrialTestbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, type TrialTestbed } from "./trial-testbed.ts";
 import { listStaleLocks } from "./wait-reasons.ts";
 
 /**

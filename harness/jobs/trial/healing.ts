@@ -8,7 +8,7 @@ import { ageRedisDataByOneHour, waitForLateJobs } from "./late-jobs.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
 import { checkRecovery, type HealedTrial, type RecoveryStatus } from "./recovery-check.ts";
 import type { RecoveryOptions } from "./recovery-options.ts";
-import type { TimeControl, TrialTestbed } from "./testbed.ts";
+import type { TimeControl, TrialTestbed } from "./trial-testbed.ts";
 import { shouldWait } from "./wait-reasons.ts";
 
 /** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */

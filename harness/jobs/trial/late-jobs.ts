@@ -7,7 +7,7 @@ import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_M
 import type { HeldLock } from "../../service/record/activity.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { missingJobWaitMs, readQueueSizes } from "./progress.ts";
-import { msToNs, nsToMs, type TimeControl, type TrialTestbed } from "./testbed.ts";
+import { msToNs, nsToMs, type TimeControl, type TrialTestbed } from "./trial-testbed.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -7,7 +7,7 @@ import { lacksEffect } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { probePassed } from "../judge/recovery.ts";
 import { missingJobWaitMs, waitForJobs } from "./progress.ts";
-import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./trial-testbed.ts";
 
 export const canGetNewJobs = (testbed: TrialTestbed): boolean => createsOwnJobs(testbed) || testbed.load.canAdd();
 

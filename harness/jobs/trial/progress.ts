@@ -2,7 +2,7 @@
 
 import { waitUntil } from "../../service/clock.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
-import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./trial-testbed.ts";
 
 /**
  * How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts.

@@ -1,7 +1,7 @@
 import type { AppPlan } from "../../service/plan.ts";
 import type { Allowance } from "../../service/record/events.ts";
 import { extraTimeForCpuLoad, extraTimeForQueueTimeout } from "../infer/timeouts.ts";
-import type { ExpectedBehavior, TrialTestbed } from "./testbed.ts";
+import type { ExpectedBehavior, TrialTestbed } from "./trial-testbed.ts";
 
 /**
  * The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database

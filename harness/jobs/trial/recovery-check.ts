@@ -8,7 +8,7 @@ import { assumedRedeliveryTimeoutMs, type ProgressTimeouts, waitForBacklog, wait
 import { canGetNewJobs, probeInactiveWorkers, submitJobsUntilRecovered } from "./probe.ts";
 import { hasPendingRequests, missingJobWaitMs } from "./progress.ts";
 import type { RecoveryOptions } from "./recovery-options.ts";
-import { msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
+import { msToNs, nsToMs, type TrialTestbed } from "./trial-testbed.ts";
 import { shouldWait } from "./wait-reasons.ts";
 
 /** A trial whose fault has healed. */

@@ -5,7 +5,7 @@ import { submitJobsUntilRecovered } from "./probe.ts";
 import { holdsJobLock, missingJobWaitMs } from "./progress.ts";
 import { recoveryBoundMs } from "./recovery-bound.ts";
 import type { RecoveryOptions } from "./recovery-options.ts";
-import { createsOwnJobs, nsToMs, type TrialTestbed } from "./testbed.ts";
+import { createsOwnJobs, nsToMs, type TrialTestbed } from "./trial-testbed.ts";
 
 export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
   /** Injects the faults, and submits jobs while they last. Resolves when they have healed. */

@@ -7,7 +7,7 @@ import type { Ticker } from "../../service/ticker.ts";
 import { isMissing } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
-import { msToNs } from "./testbed.ts";
+import { msToNs } from "./trial-testbed.ts";
 
 /**
  * The longest plausible cron job. A side effect half an hour after the scheduled time more likely means a different

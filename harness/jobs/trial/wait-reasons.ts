@@ -5,7 +5,7 @@ import type { HeldLock } from "../../service/record/activity.ts";
 import { canGetNewJobs } from "./probe.ts";
 import { hasPendingRequests } from "./progress.ts";
 import type { RecoveryOptions } from "./recovery-options.ts";
-import type { TrialTestbed } from "./testbed.ts";
+import type { TrialTestbed } from "./trial-testbed.ts";
 
 export interface WaitFacts {
   testbed: TrialTestbed;

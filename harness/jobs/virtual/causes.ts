@@ -6,7 +6,7 @@ import { takeInventory } from "../../service/virtual/inventory.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import type { Failure } from "../result/explain.ts";
-import { nsToMs } from "../trial/testbed.ts";
+import { nsToMs } from "../trial/trial-testbed.ts";
 
 /** The tolerance for comparing event times, which are rounded to whole ns, with timeline times, which are not. */
 const ROUNDING_TOLERANCE_MS = 0.001;

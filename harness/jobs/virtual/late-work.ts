@@ -6,7 +6,7 @@ import { listMarks } from "../../service/record/events.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobRecord, Trial } from "../judge/record.ts";
-import { msToNs, nsToMs } from "../trial/testbed.ts";
+import { msToNs, nsToMs } from "../trial/trial-testbed.ts";
 import { fastForwardUntil, fastForwardUntilJobsDone } from "./pass-time.ts";
 
 /** The longest wait for a late job. pg-boss redelivers a job after 15 minutes, and graphile-worker after 4 hours. */

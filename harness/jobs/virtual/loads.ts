@@ -7,7 +7,7 @@ import { jobsOf } from "../../service/plan.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
-import { createsOwnJobs, type TrialTestbed } from "../trial/testbed.ts";
+import { createsOwnJobs, type TrialTestbed } from "../trial/trial-testbed.ts";
 
 /** The minimum length of the period in which faults are injected and may stay active. */
 export const FAULT_WINDOW_MS = 60_000;

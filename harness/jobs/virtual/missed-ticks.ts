@@ -11,7 +11,7 @@ import { readValue } from "../../service/data/changed-keys.ts";
 import { listEffects, listMarks } from "../../service/record/events.ts";
 import { withDatabase } from "../../service/virtual/database.ts";
 import type { Service } from "../../service/virtual/service.ts";
-import { connectToRedis } from "./testbed.ts";
+import { connectToRedis } from "./simulated-testbed.ts";
 
 const MAX_NAMES = 50;
 const MAX_SHOWN_NAMES = 3;

@@ -12,9 +12,9 @@ import type { Service } from "../../service/virtual/service.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
-import { createsOwnJobs, msToNs, type TrialTestbed } from "../trial/testbed.ts";
+import { createsOwnJobs, msToNs, type TrialTestbed } from "../trial/trial-testbed.ts";
 import { listOrdinaryEvents } from "./causes.ts";
-import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
+import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./simulated-testbed.ts";
 
 export const SINGLE_WORKER_WORKLOAD = "single worker";
 

@@ -4,7 +4,7 @@ import { formatNanoseconds } from "../../core/words.ts";
 import { waitUntil } from "../../service/clock.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import { msToNs, nsToMs } from "../trial/testbed.ts";
+import { msToNs, nsToMs } from "../trial/trial-testbed.ts";
 
 /**
  * Workers are paused to skip idle time, but run for this long before and after each cron run. That outlasts the usual

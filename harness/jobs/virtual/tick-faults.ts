@@ -9,7 +9,7 @@ import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "
 import { type Service, START_WITHIN_MS } from "../../service/virtual/service.ts";
 import { EPOCH_MS } from "../../simulation/time/virtual-time.ts";
 import type { Downtime } from "../record/tick-ledger.ts";
-import { msToNs } from "../trial/testbed.ts";
+import { msToNs } from "../trial/trial-testbed.ts";
 
 type UnseededSchedule = Omit<FaultSchedule, "seed">;
 

@@ -12,13 +12,13 @@ import { type Service, START_WITHIN_MS } from "../../service/virtual/service.ts"
 import { warning } from "../../verdict/warnings.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
-import { msToNs, nsToMs } from "../trial/testbed.ts";
+import { msToNs, nsToMs } from "../trial/trial-testbed.ts";
 import { maxJobDurationMs, verifyCronSchedule } from "../trial/verify-cron-schedule.ts";
 import { countConsecutiveCronRuns, listCronRunsAtSameClockTime, listWarmUpCronRuns } from "./calendar.ts";
 import { FAULT_WINDOW_MS, isFaultActive } from "./loads.ts";
 import { listNewNames, requireOwedEffects, selectStoredNames } from "./missed-ticks.ts";
 import { fastForwardUntil } from "./pass-time.ts";
-import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
+import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./simulated-testbed.ts";
 import {
   chooseLongFaultMs,
   INJECT_BEFORE_CRON_DUE_MS,

@@ -3,7 +3,7 @@ import { waitUntil } from "../../service/clock.ts";
 import type { Service } from "../../service/virtual/service.ts";
 import { needsQueueMismatchCheck, QueueMismatchDetector } from "../infer/shared-keys.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
-import { NO_PROGRESS_TIMEOUT_MS } from "./testbed.ts";
+import { NO_PROGRESS_TIMEOUT_MS } from "./simulated-testbed.ts";
 
 /**
  * Returns a function that waits for a worker to access the producer's queue, and resolves with an error message if none

@@ -30,7 +30,7 @@ import {
   listJobIdentifiers,
   suggestFix,
 } from "./messages.ts";
-import type { Baseline } from "./testbed.ts";
+import type { Baseline } from "./simulated-testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
 
 type VirtualRecord = RecordWithAssumptions<ViolationReport>;

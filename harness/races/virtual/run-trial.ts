@@ -14,7 +14,7 @@ import { type AppPlace, loadBuiltFile } from "../../simulation/scene/app-driver.
 import { Loader } from "../../simulation/scene/loader.ts";
 import { playTrial } from "../play.ts";
 import type { SimulatedRunSettings } from "./runner.ts";
-import { VirtualTestbed } from "./testbed.ts";
+import { VirtualTestbed } from "./virtual-testbed.ts";
 
 export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const { scene, host, file } = place;

@@ -33,7 +33,7 @@ import { JobSideEffectLog } from "./job-effects.ts";
 import type { SourceLineFinder } from "./places.ts";
 import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
-import { RealTimeTestbed } from "./testbed.ts";
+import { RealTimeTestbed } from "./real-time-testbed.ts";
 import { type SendingProcess, TrafficProxy } from "./traffic.ts";
 import { UserChecks } from "./user-checks.ts";
 

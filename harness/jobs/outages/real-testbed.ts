@@ -10,7 +10,7 @@ import type { Load } from "../../service/load.ts";
 import type { Recorder } from "../../service/record/recorder.ts";
 import type { Workers } from "../../service/workers.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { TrialTestbed } from "../trial/testbed.ts";
+import type { TrialTestbed } from "../trial/trial-testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
 import type { TickRunner } from "./moved-ticks.ts";

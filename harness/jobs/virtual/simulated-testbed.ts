@@ -11,7 +11,7 @@ import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
 import { extraTimeForLockExpiry } from "../infer/timeouts.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
-import type { ExpectedBehavior, TrialTestbed } from "../trial/testbed.ts";
+import type { ExpectedBehavior, TrialTestbed } from "../trial/trial-testbed.ts";
 import { LEGACY_COLD_START } from "./loads.ts";
 
 /**
