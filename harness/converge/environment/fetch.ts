@@ -1,7 +1,7 @@
 // Implements `fetch` for simulated devices. Every request goes to the user's simulated server, whatever its host.
 import { STATUS_CODES } from "node:http";
 import type { BodyStream } from "../replicas/body-stream.ts";
-import { findHeader, type HttpRequest, type HttpResponse, NetworkError, type Uplink } from "../replicas/sandbox.ts";
+import { findHeader, type HttpRequest, type HttpResponse, NetworkError, type Uplink } from "../replicas/runtime.ts";
 import type { Disk } from "./disk.ts";
 import type { GlobalScope } from "./global-scope.ts";
 

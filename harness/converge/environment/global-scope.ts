@@ -7,7 +7,7 @@ import { runningReplica } from "../replicas/time.ts";
 const threadGlobals: object = Object.create(null);
 const separatedNames = new Set<PropertyKey>();
 
-const findRunningScope = (): GlobalScope | undefined => Object(runningReplica()?.sandbox).scope;
+const findRunningScope = (): GlobalScope | undefined => Object(runningReplica()?.runtime).scope;
 
 /**
  * Saves a global's original value before devices override it. Getters are evaluated lazily, because reading Node's

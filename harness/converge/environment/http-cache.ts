@@ -1,6 +1,6 @@
 // A browser's private HTTP cache (RFC 9111). It only answers from fresh responses. Revalidating a stale one would give
 // the application the same content as a new request, so stale responses are dropped.
-import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
+import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/runtime.ts";
 
 /** Without an explicit lifetime, a response stays fresh for this share of the time since its `Last-Modified`. */
 const HEURISTIC_SHARE = 0.1;

@@ -16,14 +16,14 @@ import {
   definitionError,
   refuseUnreadOption,
 } from "../replicas/definition.ts";
-import { NetworkError, SHARE_MODULES_ADVICE, type Uplink } from "../replicas/sandbox.ts";
+import { NetworkError, SHARE_MODULES_ADVICE, type Uplink } from "../replicas/runtime.ts";
 import { ReplicaProcess, ReplicaVirtualTime, runningReplica } from "../replicas/time.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { locateError } from "../world/exception.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
 import { DefinitionSource, SETUP_MEMBERS } from "./definition-source.ts";
 import { PROVIDED_MODULES } from "./device-modules.ts";
-import { DeviceSandbox, runningSandbox } from "./device-sandbox.ts";
+import { DeviceRuntime, runningRuntime } from "./device-runtime.ts";
 import { adviseOnMissingGlobal, listMissingApis } from "./missing-globals.ts";
 import { type Declaration, Project } from "./project.ts";
 
@@ -70,7 +70,7 @@ export interface DeviceOptions {
 }
 
 /**
- * Loads a `defineReplicas` file as an adapter whose replicas each run in their own sandbox.
+ * Loads a `defineReplicas` file as an adapter whose replicas each run in their own runtime.
  * @throws UsageError if the file cannot be loaded, or its definition is invalid
  */
 export async function loadDevices(
@@ -80,10 +80,10 @@ export async function loadDevices(
   await prepareLoader();
   const project = new Project(realpathSync(ref.path), declaration, printsLogs);
   const evaluateFile = async (
-    sandbox: DeviceSandbox,
+    runtime: DeviceRuntime,
     check?: (given: unknown) => void,
   ): Promise<ReplicasDefinition> => {
-    const given = await sandbox.load();
+    const given = await runtime.load();
     if (given === undefined)
       throw definitionError(ref.path, "environment", "Write `export default defineReplicas({ ... })`.");
     check?.(given);
@@ -98,8 +98,8 @@ export async function loadDevices(
   // from which all replicas start. So it must give the same result on each of them.
   const evaluate: typeof evaluateFile = declaration
     ? evaluateFile
-    : (sandbox, check) => runningReplica()!.runSetUp(() => evaluateFile(sandbox, check));
-  const sample = await evaluateOffline(project, (sandbox) => evaluate(sandbox, checkOptions));
+    : (runtime, check) => runningReplica()!.runSetUp(() => evaluateFile(runtime, check));
+  const sample = await evaluateOffline(project, (runtime) => evaluate(runtime, checkOptions));
   checkDefinition(sample, ref.path, true);
   const late = SETUP_MEMBERS.find((member) => sample[member] !== undefined);
   if (late)
@@ -109,8 +109,8 @@ export async function loadDevices(
       `\`${late}\` is needed before the imports run. Write it in the same object literal as \`environment\`.`,
     );
   return await createAdapterFromDefinition(forwardToDevices(sample, evaluate), ref, {
-    createSandbox: (role, uplink, previous) =>
-      new DeviceSandbox(project, role, uplink, previous as DeviceSandbox | undefined),
+    createRuntime: (role, uplink, previous) =>
+      new DeviceRuntime(project, role, uplink, previous as DeviceRuntime | undefined),
     hideLogs() {
       project.printsLogs = false;
     },
@@ -132,19 +132,19 @@ const OFFLINE: Uplink = {
 /** Evaluates the file on a device without a network, to learn the definition's actions and options. */
 async function evaluateOffline(
   project: Project,
-  evaluate: (sandbox: DeviceSandbox) => Promise<ReplicasDefinition>,
+  evaluate: (runtime: DeviceRuntime) => Promise<ReplicasDefinition>,
 ): Promise<ReplicasDefinition> {
   const time = new ReplicaVirtualTime();
   const process = new ReplicaProcess("sample", time, { ms: START_MS }, 0);
-  const sandbox = new DeviceSandbox(project, "client", OFFLINE);
-  sandbox.checkSetup = (setup) => checkSetup(setup, project.setupFile);
-  process.sandbox = sandbox;
+  const runtime = new DeviceRuntime(project, "client", OFFLINE);
+  runtime.checkSetup = (setup) => checkSetup(setup, project.setupFile);
+  process.runtime = runtime;
   // Ignore uncaught errors, which are expected because this sample device has no network. The search reports any that
   // also occur online.
   process.onCrash = () => {};
   let outcome: PromiseSettledResult<ReplicasDefinition> | undefined;
   const start = async (): Promise<void> => {
-    [outcome] = await Promise.allSettled([evaluate(sandbox)]);
+    [outcome] = await Promise.allSettled([evaluate(runtime)]);
   };
   await time.drive(async () => {
     time.at(0, start, process);
@@ -170,7 +170,7 @@ async function evaluateOffline(
 
 function forwardToDevices(
   sample: ReplicasDefinition,
-  evaluate: (sandbox: DeviceSandbox) => Promise<ReplicasDefinition>,
+  evaluate: (runtime: DeviceRuntime) => Promise<ReplicasDefinition>,
 ): ReplicasDefinition {
   const forwardAll = (members: object, findOwner: () => object) => {
     const forward = (name: string, source: unknown): Member =>
@@ -185,11 +185,11 @@ function forwardToDevices(
   const startWith =
     (member: "create" | "load" | "server" | "loadServer" | "restoreServer"): Member =>
     async (...args) => {
-      const sandbox = runningSandbox()!;
-      sandbox.definition = await evaluate(sandbox);
-      const app = await (sandbox.definition[member] as Member | undefined)?.(...args);
+      const runtime = runningRuntime()!;
+      runtime.definition = await evaluate(runtime);
+      const app = await (runtime.definition[member] as Member | undefined)?.(...args);
       if (!sample.environment) return app;
-      if (member !== "create" && member !== "load") sandbox.server.setApp(app);
+      if (member !== "create" && member !== "load") runtime.server.setApp(app);
       return Object(app) === app ? app : {};
     };
   const create = startWith("create");
@@ -197,11 +197,11 @@ function forwardToDevices(
   const starters = (["load", "server", "loadServer", "restoreServer"] as const).filter((member) => sample[member]);
   return {
     ...sample,
-    ...forwardAll(sample, () => runningSandbox()!.definition),
+    ...forwardAll(sample, () => runningRuntime()!.definition),
     ...Object.fromEntries(starters.map((member) => [member, startWith(member)])),
     ...(restartsFromStorage && { save() {}, load: (_: unknown, context: AppContext) => create(context) }),
     ...(sample.environment && sample.save && { restarts: sample.restarts ?? true }),
     create,
-    actions: forwardAll(sample.actions, () => runningSandbox()!.definition.actions),
+    actions: forwardAll(sample.actions, () => runningRuntime()!.definition.actions),
   };
 }

@@ -6,7 +6,7 @@ import { withRealFileSystem } from "../../core/disk.ts";
 import { listUserStackFrames } from "../../core/load-module.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { suggestBrowser } from "../replicas/definition.ts";
-import type { MissingApi } from "../replicas/sandbox.ts";
+import type { MissingApi } from "../replicas/runtime.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { locateError } from "../world/exception.ts";
 import { SETUP_MEMBERS } from "./definition-source.ts";
@@ -104,7 +104,7 @@ export async function listMissingApis(work: () => Promise<unknown>): Promise<Mis
   session?.connect();
   session?.on("Debugger.paused", ({ params }) => {
     const { description } = (params.data ?? {}) as Partial<Runtime.RemoteObject>;
-    if (description && Object(runningReplica()?.sandbox).isBrowser) stacks.add(description);
+    if (description && Object(runningReplica()?.runtime).isBrowser) stacks.add(description);
   });
   session?.post("Debugger.enable");
   session?.post("Debugger.setPauseOnExceptions", { state: "all" });

@@ -1,5 +1,5 @@
 // The `Request` that a simulated server's handler receives.
-import type { HttpRequest } from "../replicas/sandbox.ts";
+import type { HttpRequest } from "../replicas/runtime.ts";
 
 /**
  * A `Request` that the simulation can abort. It overrides `signal`, because passing a signal to Node's `Request`

@@ -9,7 +9,7 @@ import { messageOf } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { BodyStream } from "../replicas/body-stream.ts";
 import { refuseRun } from "../replicas/network-guard.ts";
-import { findHeader, HANG_UP, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
+import { findHeader, HANG_UP, type HttpRequest, type HttpResponse } from "../replicas/runtime.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { MemorySocket } from "./memory-socket.ts";
 import { ServerRequest } from "./server-request.ts";

@@ -3,7 +3,7 @@
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
-import { ABNORMAL_CLOSE, type Connection, type Frame } from "../replicas/sandbox.ts";
+import { ABNORMAL_CLOSE, type Connection, type Frame } from "../replicas/runtime.ts";
 import { EventWithFields } from "./events.ts";
 import { type HttpClient, resolveUrl, withCookies } from "./fetch.ts";
 

@@ -3,7 +3,7 @@ import { EventEmitter } from "node:events";
 import http from "node:http";
 import type { Socket } from "node:net";
 import { PassThrough } from "node:stream";
-import type { HttpRequest } from "../replicas/sandbox.ts";
+import type { HttpRequest } from "../replicas/runtime.ts";
 import { createWebSocketClass, type SocketEnd, type SocketOwner } from "./web-socket.ts";
 
 interface ServerOptions {

@@ -1,5 +1,5 @@
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
-import type { Environment, MissingApi } from "./sandbox.ts";
+import type { Environment, MissingApi } from "./runtime.ts";
 
 /** How Holdfast copies state between replicas, for applications that send no messages themselves. */
 export interface StateTransfer {
@@ -28,7 +28,7 @@ export interface Application {
   path: string;
   definition: ReplicasDefinition;
   actions: readonly string[];
-  /** Creates a sandbox for each replica. Undefined if the replicas share their modules and globals. */
+  /** Creates a runtime for each replica. Undefined if the replicas share their modules and globals. */
   environment: Environment | undefined;
   /** The same application with one copy of its modules, for a control run. Only without the `environment` option. */
   withSharedModules?: Application;

@@ -7,7 +7,7 @@ import { readModuleSource } from "../../core/text-file.ts";
 import type { CrdtRef } from "../plan.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
-import type { Environment } from "./sandbox.ts";
+import type { Environment } from "./runtime.ts";
 import { loadTransfer } from "./transfers.ts";
 
 export const functionSchema = z.custom<(...args: never[]) => unknown>(

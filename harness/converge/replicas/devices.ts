@@ -16,7 +16,7 @@ import { definitionError } from "./definition.ts";
 import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
 import { Latency } from "./latency.ts";
 import { type ApiRequest, type MessagePayload, Network } from "./network.ts";
-import { type Frame, GATEWAY_ERROR, HANG_UP, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
+import { type Frame, GATEWAY_ERROR, HANG_UP, type HttpResponse, isNetworkError, NetworkError } from "./runtime.ts";
 import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 import { WebTraffic } from "./web-traffic.ts";
@@ -166,8 +166,8 @@ export class DeviceCluster implements DeviceObserver {
     const device = new Device(index, incarnations[index], process, this);
     const maker = world.hasServer && index === 0 ? "server" : "create";
     // A restored server must not keep the files that it wrote after its backup.
-    const previous = from?.member === "restoreServer" ? undefined : this.all[index]?.process.sandbox;
-    process.sandbox = environment?.createSandbox(
+    const previous = from?.member === "restoreServer" ? undefined : this.all[index]?.process.runtime;
+    process.runtime = environment?.createRuntime(
       maker === "server" ? "server" : "client",
       this.web.createUplink(device),
       previous,
@@ -215,7 +215,7 @@ export class DeviceCluster implements DeviceObserver {
     const { process } = device;
     device.isConnected = isConnected;
     device.hadConnectionFault = true;
-    this.time.at(this.time.nowNs, () => process.sandbox!.setOnline(isConnected), process);
+    this.time.at(this.time.nowNs, () => process.runtime!.setOnline(isConnected), process);
   }
 
   noteConnectionFault(device: Device): void {
@@ -243,7 +243,7 @@ export class DeviceCluster implements DeviceObserver {
     device.isUp = false;
     this.isClosing = true;
     const isServer = this.world.hasServer && device.index === 0;
-    const isNodeServer = process.sandbox?.isDevice && "listen" in Object(app);
+    const isNodeServer = process.runtime?.isDevice && "listen" in Object(app);
     if (isUp && (isServer ? typeof Object(app).close === "function" && !isNodeServer : definition.close)) {
       const call: ApplicationCall = {
         name: "close",
@@ -517,7 +517,7 @@ export class DeviceCluster implements DeviceObserver {
 
   private prepareRequest(client: Device, request: ApiRequest, args: unknown[]): ApplicationCall {
     const { http } = request;
-    const run = http ? () => this.all[0]!.process.sandbox!.serve(http) : this.bindServerMethod(request, args);
+    const run = http ? () => this.all[0]!.process.runtime!.serve(http) : this.bindServerMethod(request, args);
     // The client waits for one response only, so discard the server's response to a duplicate of its request.
     const isCopy = request.hasArrived === true;
     request.hasArrived = true;

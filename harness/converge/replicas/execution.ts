@@ -671,7 +671,7 @@ export class ScheduleExecution {
     const { process } = device;
     const endNs = time.nowNs + SAVE_DELAY_NS;
     if ((device.findNextTimer()?.atNs ?? endNs) < endNs) await time.advanceTo(endNs);
-    time.at(time.nowNs, () => process.sandbox!.unload(), process);
+    time.at(time.nowNs, () => process.runtime!.unload(), process);
     await this.settle();
     for (const call of device.calls.filter(({ role }) => role === "action")) {
       call.onError?.(new Error("the device restarted"));

@@ -8,7 +8,7 @@ import type { Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, getReplicaId } from "./devices.ts";
 import { confirmDriftGuards, ruleOutOtherCause } from "./drift-guard.ts";
 import type { ScheduleExecution } from "./execution.ts";
-import type { HttpMessage } from "./sandbox.ts";
+import type { HttpMessage } from "./runtime.ts";
 
 /**
  * Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it

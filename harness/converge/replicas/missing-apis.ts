@@ -4,7 +4,7 @@
 import { type Warning, warning } from "../../verdict/warnings.ts";
 import type { Application } from "./application.ts";
 import { definitionError } from "./definition.ts";
-import type { MissingApi } from "./sandbox.ts";
+import type { MissingApi } from "./runtime.ts";
 
 /**
  * Runs a schedule, and returns the browser APIs that it used but the simulation lacks. Such an API is harmless if the

@@ -6,7 +6,7 @@ import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { listWrittenValues, WRITTEN_VALUE } from "./copy.ts";
-import type { Connection, Frame, HttpRequest, HttpResponse } from "./sandbox.ts";
+import type { Connection, Frame, HttpRequest, HttpResponse } from "./runtime.ts";
 import type { MessageId } from "./steps.ts";
 import type { StreamedResponse } from "./streamed-response.ts";
 

@@ -174,7 +174,7 @@ const SAVE_WAIT_MS = 10_000;
  */
 async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean> {
   const { all, application } = execution.devices;
-  const { disk } = all[1]!.process.sandbox!;
+  const { disk } = all[1]!.process.runtime!;
   const region = REGION_IDS[1]!;
   const firstView = all[1]!.view;
   let id = 0;

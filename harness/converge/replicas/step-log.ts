@@ -9,7 +9,7 @@ import { copyMessage, listWrittenValues } from "./copy.ts";
 import { foldIdleRequests, joinRoundTrips } from "./fold-requests.ts";
 import type { ApiRequest } from "./network.ts";
 import { type Network, shortenUuids } from "./network.ts";
-import type { HttpRequest } from "./sandbox.ts";
+import type { HttpRequest } from "./runtime.ts";
 import { selectLines, type TimelineLine } from "./select-lines.ts";
 import { type TracedLine, traceHarmedValue } from "./trace-value.ts";
 import { listDifferences } from "./view-differences.ts";

@@ -1,7 +1,7 @@
 // Carries the rest of a streamed response, such as server-sent events, as the frames of a connection. Its chunks
 // therefore arrive in order, and a lost chunk breaks the response at both ends.
 import { BodyStream } from "./body-stream.ts";
-import { ABNORMAL_CLOSE, type Connection, type Frame, type HttpRequest } from "./sandbox.ts";
+import { ABNORMAL_CLOSE, type Connection, type Frame, type HttpRequest } from "./runtime.ts";
 
 const END_OF_BODY = { type: "close", code: 1000, reason: "" } as const satisfies Frame;
 

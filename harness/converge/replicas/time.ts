@@ -5,7 +5,7 @@ import { type Simulation, setSimulation } from "../../simulation/time/current-si
 import { timersById } from "../../simulation/time/timers.ts";
 import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { START_MS } from "../schedule/schedule.ts";
-import type { Sandbox } from "./sandbox.ts";
+import type { ReplicaRuntime } from "./runtime.ts";
 
 let currentReplica: ReplicaProcess | undefined;
 
@@ -132,7 +132,7 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   /** True if the replica's code has run since its view was last read. */
   hasRun = false;
   /** The replica's private modules, globals and storage. Undefined if the replicas share them. */
-  sandbox: Sandbox | undefined;
+  runtime: ReplicaRuntime | undefined;
   private readonly clock: { ms: number };
   private readonly seed: number;
   private readonly numbers = new Random();

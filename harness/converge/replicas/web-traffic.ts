@@ -17,7 +17,7 @@ import {
   type HttpResponse,
   NetworkError,
   type Uplink,
-} from "./sandbox.ts";
+} from "./runtime.ts";
 import type { StepLog } from "./step-log.ts";
 import { StreamedResponse } from "./streamed-response.ts";
 
@@ -63,7 +63,7 @@ export class WebTraffic {
           // Fail an offline device's connection attempt after a timer. Without that delay, an immediate retry would
           // loop forever.
           connections.delete(connection);
-          setTimeout(() => device.process.sandbox!.receiveFrame(connection, ABNORMAL_CLOSE));
+          setTimeout(() => device.process.runtime!.receiveFrame(connection, ABNORMAL_CLOSE));
           return;
         }
         this.hasAcceptedUpload ||= body.type === "accept";
@@ -100,7 +100,7 @@ export class WebTraffic {
       if (frame === ABNORMAL_CLOSE && index > 0 && connection.atClient.isOpen) this.cluster.noteConnectionFault(device);
       return { name: "fetch", role: "receive", run: () => connection.receiveFrame(index, frame) };
     }
-    return { name: "WebSocket", role: "receive", run: () => process.sandbox!.receiveFrame(connection, frame) };
+    return { name: "WebSocket", role: "receive", run: () => process.runtime!.receiveFrame(connection, frame) };
   }
 
   /** Drops a connection's frames, and closes it at both ends, as TCP does when it gives up. */

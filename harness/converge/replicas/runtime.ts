@@ -1,4 +1,4 @@
-// The interfaces between the schedule runner and the device sandboxes in `../environment/`, which give each replica its
+// The interfaces between the schedule runner and the device runtimes in `../environment/`, which give each replica its
 // own modules, globals and storage.
 
 import type { FileSpace } from "../../simulation/virtual/files.ts";
@@ -46,7 +46,7 @@ export interface Connection {
   readonly streamOf?: HttpRequest;
 }
 
-/** A sandbox's access to the simulated network. */
+/** A runtime's access to the simulated network. */
 export interface Uplink {
   /** False in a control run, in which a browser sends every request to the server. */
   readonly hasHttpCache: boolean;
@@ -67,7 +67,7 @@ export interface Uplink {
  * The modules, globals and storage of a replica or server, from its start until it stops. Call its methods in the
  * replica's process.
  */
-export interface Sandbox {
+export interface ReplicaRuntime {
   /** Passes a request to the server's handler. */
   serve(request: HttpRequest): Promise<HttpResponse>;
   receiveFrame(connection: Connection, frame: Frame): unknown;
@@ -92,10 +92,10 @@ export interface MissingApi {
 
 export interface Environment {
   /**
-   * Creates the sandbox for a replica or server that starts.
-   * @param previous after a restart, the old sandbox, whose storage the new one inherits
+   * Creates the runtime for a replica or server that starts.
+   * @param previous after a restart, the old runtime, whose storage the new one inherits
    */
-  createSandbox(role: "client" | "server", uplink: Uplink, previous: Sandbox | undefined): Sandbox;
+  createRuntime(role: "client" | "server", uplink: Uplink, previous: ReplicaRuntime | undefined): ReplicaRuntime;
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
   listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]>;

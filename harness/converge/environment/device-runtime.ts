@@ -1,5 +1,5 @@
-// The sandbox of one simulated client or server. It owns the device's globals, modules and sockets, and its copy of the
-// user's `defineReplicas` definition. A restart creates a new sandbox, which inherits only the disk.
+// The runtime of one simulated client or server. It owns the device's globals, modules and sockets, and its copy of the
+// user's `defineReplicas` definition. A restart creates a new runtime, which inherits only the disk.
 import dns from "node:dns";
 import { EventEmitter } from "node:events";
 import type http from "node:http";
@@ -8,7 +8,7 @@ import net from "node:net";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 import { replace } from "../../simulation/node/escapes.ts";
 import { useSynchronousNativeWork } from "../../simulation/node/native-work.ts";
-import type { Connection, Frame, HttpRequest, HttpResponse, Sandbox, Uplink } from "../replicas/sandbox.ts";
+import type { Connection, Frame, HttpRequest, HttpResponse, ReplicaRuntime, Uplink } from "../replicas/runtime.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { createBroadcastChannel, MessageChannel, MessagePort } from "./channels.ts";
 import { type Role, SETUP_GLOBAL, type SETUP_MEMBERS } from "./definition-source.ts";
@@ -30,9 +30,9 @@ const { console: threadConsole, process: threadProcess } = globalThis;
 /** What a production build of Vite has in `import.meta.env`. */
 const VITE_ENV = { BASE_URL: "/", MODE: "production", PROD: true };
 
-export const runningSandbox = (): DeviceSandbox | undefined => runningReplica()?.sandbox as DeviceSandbox | undefined;
+export const runningRuntime = (): DeviceRuntime | undefined => runningReplica()?.runtime as DeviceRuntime | undefined;
 
-export class DeviceSandbox implements Sandbox {
+export class DeviceRuntime implements ReplicaRuntime {
   readonly project: Project;
   readonly uplink: Uplink;
   readonly disk: Disk;
@@ -52,7 +52,7 @@ export class DeviceSandbox implements Sandbox {
   private readonly modules: DeviceModules;
   private windowEvents: EventTarget | undefined;
 
-  constructor(project: Project, role: Role, uplink: Uplink, previous?: DeviceSandbox) {
+  constructor(project: Project, role: Role, uplink: Uplink, previous?: DeviceRuntime) {
     this.project = project;
     this.role = role;
     this.uplink = uplink;
@@ -123,7 +123,7 @@ export class DeviceSandbox implements Sandbox {
 }
 
 /** Creates a device's `process` object, with its own environment variables and event listeners. */
-function createProcess({ project, isBrowser }: DeviceSandbox): object {
+function createProcess({ project, isBrowser }: DeviceRuntime): object {
   const own = {
     ...new EventEmitter(),
     env: { ...(isBrowser && VITE_ENV), ...project.env },
@@ -138,7 +138,7 @@ function createProcess({ project, isBrowser }: DeviceSandbox): object {
  * Creates a device's `console`, which notes every error that is logged. Sync code often catches and logs the error that
  * reveals a missing global.
  */
-function createConsole({ project, uplink }: DeviceSandbox): object {
+function createConsole({ project, uplink }: DeviceRuntime): object {
   const wrap =
     (print: (...args: unknown[]) => void) =>
     (...args: unknown[]): void => {
@@ -149,15 +149,15 @@ function createConsole({ project, uplink }: DeviceSandbox): object {
   return { Console: threadConsole.Console, ...Object.fromEntries(methods.map(([name, print]) => [name, wrap(print)])) };
 }
 
-type GlobalFactories = Readonly<Record<string, (sandbox: DeviceSandbox) => unknown>>;
+type GlobalFactories = Readonly<Record<string, (runtime: DeviceRuntime) => unknown>>;
 
 const NO_GLOBALS: GlobalFactories = {};
 const COMMON_GLOBALS: GlobalFactories = {
-  [SETUP_GLOBAL]: (sandbox) => sandbox.setUp.bind(sandbox),
+  [SETUP_GLOBAL]: (runtime) => runtime.setUp.bind(runtime),
   process: createProcess,
   console: createConsole,
-  fetch: (sandbox) => fetchFromServer.bind(undefined, sandbox),
-  WebSocket: (sandbox) => createWebSocketClass(sandbox, "standard"),
+  fetch: (runtime) => fetchFromServer.bind(undefined, runtime),
+  WebSocket: (runtime) => createWebSocketClass(runtime, "standard"),
   EventSource: createEventSourceClass,
   BroadcastChannel: createBroadcastChannel,
   MessageChannel: () => MessageChannel,
@@ -170,9 +170,9 @@ const BROWSER_GLOBALS = {
   XMLHttpRequest: createXmlHttpRequestClass,
 };
 
-const templates = new Map<GlobalFactories, GlobalsTemplate<DeviceSandbox>>();
+const templates = new Map<GlobalFactories, GlobalsTemplate<DeviceRuntime>>();
 
-function findTemplate(globals: GlobalFactories): GlobalsTemplate<DeviceSandbox> {
+function findTemplate(globals: GlobalFactories): GlobalsTemplate<DeviceRuntime> {
   if (templates.size === 0) confineDevices();
   return templates.getOrInsertComputed(globals, () => new GlobalsTemplate(globals));
 }
@@ -185,15 +185,15 @@ function confineDevices(): void {
   useSynchronousNativeWork();
   const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
-    const sandbox = runningSandbox();
-    if (!sandbox?.isDevice) return Reflect.apply(listen, this, args);
-    sandbox.server.listen(this as http.Server, args);
+    const runtime = runningRuntime();
+    if (!runtime?.isDevice) return Reflect.apply(listen, this, args);
+    runtime.server.listen(this as http.Server, args);
     return this;
   };
   // Answer DNS lookups of `localhost` in the simulation, because Fastify makes one before it listens. Lookups of all
   // other names stay blocked.
   replace(dns, "lookup", (args, guarded) => {
-    if (args[0] !== "localhost" || !runningSandbox()?.isDevice) return guarded();
+    if (args[0] !== "localhost" || !runningRuntime()?.isDevice) return guarded();
     const found = Object(args[1]).all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];
     return process.nextTick(args.at(-1) as () => void, null, ...found);
   });
