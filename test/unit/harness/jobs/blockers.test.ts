@@ -12,9 +12,20 @@ function markKeys(lines: readonly string[]): string {
   return mark(89_000, "lasting-keys", { keys: keys.list(), temporary: [...keys.temporary] });
 }
 
-const killed = `${trialOf("worker-kill", "worker:1")};; 1000 1 is killed;; 89000 1 is last-command {"command":"GET a"}`;
+const killed = `
+  ${trialOf("worker-kill", "worker:1")}
+  1000 1 is killed
+  89000 1 is last-command {"command":"GET a"}`;
 const explain = (calm: string[], later: string[], harm = stuckUntil("never")) =>
-  judgeStories([`${CALM};; ${markKeys(calm)}`, `${killed};; ${harm};; ${markKeys(later)}`]).findings[0];
+  judgeStories([
+    `
+      ${CALM}
+      ${markKeys(calm)}`,
+    `
+      ${killed}
+      ${harm}
+      ${markKeys(later)}`,
+  ]).findings[0];
 
 test.each([
   ["worker 1 wrote it with SETNX", ["1 1 SETNX k 1", "2 1 DEL k"], ["990 1 SETNX k 1", "5000 2 SETNX k 1"]],
@@ -60,22 +71,40 @@ test("if jobs are stuck after several worker kills, the finding does not guess w
   const { message } = explain(
     [],
     [],
-    `1500 2 is killed;; 89000 2 is last-command {"command":"GET b"};; ${stuckUntil("never")}`,
+    `
+      1500 2 is killed
+      89000 2 is last-command {"command":"GET b"}
+      ${stuckUntil("never")}`,
   );
   expect(message).toContain("do not show which of 2 worker deaths");
   expect(message).not.toContain("GET");
 });
 
 test("the finding for a worker crash names the worker's last command", () => {
-  const story = `${CALM};; 5 1 is crashed {"code":3};; 89000 1 is last-command {"command":"LPOP jobs"}`;
+  const story = `
+    ${CALM}
+    5 1 is crashed {"code":3}
+    89000 1 is last-command {"command":"LPOP jobs"}`;
   expect(judgeStories([story]).statusReason).toContain("Worker 1 ended by itself (exit code 3) after LPOP jobs.");
 });
 
-const LOCKS = "1 1 locks lock:a 86400000;; 2 1 unlocks lock:a;; 3 1 locks lock:a 86400000;; 4 1 unlocks lock:a";
+const LOCKS = `
+  1 1 locks lock:a 86400000
+  2 1 unlocks lock:a
+  3 1 locks lock:a 86400000
+  4 1 unlocks lock:a`;
 
 test("the finding for stuck jobs names a dead worker's lock and its long TTL", () => {
-  const story = `${killed};; 990 1 locks lock:a 86400000;; ${stuckUntil("never")}`;
-  const [{ message }] = judgeStories([`${CALM};; ${LOCKS}`, story]).findings;
+  const story = `
+    ${killed}
+    990 1 locks lock:a 86400000
+    ${stuckUntil("never")}`;
+  const [{ message }] = judgeStories([
+    `
+      ${CALM}
+      ${LOCKS}`,
+    story,
+  ]).findings;
   expect(message).toMatch(/Worker 1 exited while holding the lock lock:a, whose TTL is (24 h|1 d)/);
 });
 
@@ -85,10 +114,18 @@ test.each([
 ])(
   "a worker that exits on SIGTERM while holding a lock gets a warning, unless such locks also remain without faults (%i warnings, extra fault-free event '%s')",
   (count, kept) => {
-    const stop = "990 1 locks lock:a 86400000;; 1000 1 is stopping;; 1001 1 is exited";
+    const stop = `
+      990 1 locks lock:a 86400000
+      1000 1 is stopping
+      1001 1 is exited`;
     const { warnings } = judgeStories([
-      `${CALM};; ${kept};; ${LOCKS}`,
-      `${trialOf("worker-terminate", "worker:1")};; ${stop}`,
+      `
+        ${CALM}
+        ${kept}
+        ${LOCKS}`,
+      `
+        ${trialOf("worker-terminate", "worker:1")}
+        ${stop}`,
     ]);
     expect(warnings.filter((warning) => warning.includes("interrupts a job"))).toHaveLength(count);
   },
@@ -101,8 +138,15 @@ test.each([
 ])(
   "if a worker crashes with the error '%s' after waiting %i ms for a CPU, the no-crash property is %s",
   (lastError, waitedMs, state) => {
-    const crash = `${mark(5_000, "waited", { waitedMs })};; 5000 2 is crashed ${JSON.stringify({ code: 1, lastError })}`;
-    const { properties } = judgeStories([CALM, `${killed};; ${crash}`]);
+    const crash = `
+      ${mark(5_000, "waited", { waitedMs })}
+      5000 2 is crashed ${JSON.stringify({ code: 1, lastError })}`;
+    const { properties } = judgeStories([
+      CALM,
+      `
+        ${killed}
+        ${crash}`,
+    ]);
     expect(properties.find(({ name }) => name === "no crash").state).toBe(state);
   },
 );

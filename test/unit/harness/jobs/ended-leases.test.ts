@@ -71,14 +71,20 @@ describe("a Redis command on a lock whose lease has expired", () => {
 /** Returns the story of job `n`, which starts at `n` times 10 s and takes a lock with a 1 s lease. */
 function job(n: number, key: string, end?: string, tookMs = 2_000, ender = 1): string {
   const [startMs, endMs] = [n * 10_000, n * 10_000 + tookMs];
-  return `${startMs} 0 adds ${n};; ${startMs} 1 locks ${key} 1000;; ${endMs} 1 does ${n};; ${end ? `${endMs} ${ender} ${end} ${key}` : ""};;`;
+  return `
+    ${startMs} 0 adds ${n}
+    ${startMs} 1 locks ${key} 1000
+    ${endMs} 1 does ${n}
+    ${end ? `${endMs} ${ender} ${end} ${key}` : ""}`;
 }
 const overrun = job(1, "index", "unlocks-late");
 const thrice = (key: string, end?: string) => [1, 2, 3].map((n) => job(n, key, end)).join("");
 
 test("a lease that expires during a job fails a fault-free run, and the report says that it assumed the key is a job lock", () => {
   const { status, findings, assumptions } = judgeStories([
-    `${overrun} 11100 2 locks index 1000;; 11200 2 unlocks index`,
+    `
+      ${overrun} 11100 2 locks index 1000
+      11200 2 unlocks index`,
   ]);
   expect(status).toBe("failed");
   expect(findings).toMatchObject([{ property: "ownership", class: "lock too short", fault: null }]);
@@ -106,7 +112,9 @@ test.each([
   ["the key of a waiting job", job(1, "lock", "deletes", 10, 2) + job(2, "lock", "deletes-late")],
   [
     "a claim that is given back at the shutdown",
-    `${job(1, "lock", undefined, 10)} 20000 1 is stopping;; 20001 1 unlocks-late lock`,
+    `
+      ${job(1, "lock", undefined, 10)} 20000 1 is stopping
+      20001 1 unlocks-late lock`,
   ],
   ["a claim that is read at the next tick", `${job(1, "lock")} 20000 1 looks-late lock`],
   ["a lock of the queue", job(1, "unacked_mutex", "unlocks-late")],
@@ -117,21 +125,40 @@ test.each([
 test.each([
   ["unknown", "12000 0 stalls 990"],
   ["failed", "12000 0 stalls 900"],
-  ["failed", `12000 0 stalls 990;; ${mark(12_000, "waited", { waitedMs: 990, byWorkerMs: [5, 0] })}`],
+  [
+    "failed",
+    `
+      12000 0 stalls 990
+      ${mark(12_000, "waited", { waitedMs: 990, byWorkerMs: [5, 0] })}`,
+  ],
   ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0] })],
   ["unknown", mark(10_900, "waited", { waitedMs: 400 })],
   ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [300, 400] })],
 ])(
   "a lease that expires during a job gives UNKNOWN instead of FAILED if machine load can explain it (%s for the load events %s)",
   (status, stall) => {
-    expect(judgeStories([overrun + stall]).status).toBe(status);
+    expect(judgeStories([`${overrun}\n${stall}`]).status).toBe(status);
   },
 );
 
 test("a lease that expires during a job is a violation before a fault, tolerated during the fault, and a warning afterwards", () => {
-  const judge = (story: string) => judgeStories([CALM, `${trialOf("redis-restart", "node:1")};; ${story}`]);
-  expect(judge("10 1 locks index 100;; 800 1 unlocks-late index").classes).toEqual(["lock too short"]);
-  expect(judge("10 1 locks index 100;; 950 1 unlocks-late index")).toMatchObject({ classes: [], warnings: [] });
+  const judge = (story: string) =>
+    judgeStories([
+      CALM,
+      `
+        ${trialOf("redis-restart", "node:1")}
+        ${story}`,
+    ]);
+  expect(
+    judge(`
+      10 1 locks index 100
+      800 1 unlocks-late index`).classes,
+  ).toEqual(["lock too short"]);
+  expect(
+    judge(`
+      10 1 locks index 100
+      950 1 unlocks-late index`),
+  ).toMatchObject({ classes: [], warnings: [] });
   expect(judge(overrun)).toMatchObject({ classes: [], warnings: [expect.stringContaining("index expired")] });
 });
 
@@ -144,9 +171,13 @@ test.each([
   (status, end, tokens) => {
     const jobs = tokens.map((token, index) => {
       const n = index + 1;
-      return `${n}0000 0 adds ${n};; ${n}0000 1 locks lock 500 ${token};; ${n}0010 1 does ${n};; ${n}5000 1 ${end} lock`;
+      return `
+        ${n}0000 0 adds ${n}
+        ${n}0000 1 locks lock 500 ${token}
+        ${n}0010 1 does ${n}
+        ${n}5000 1 ${end} lock`;
     });
-    expect(judgeStories([jobs.join(";;")]).status).toBe(status);
+    expect(judgeStories([jobs.join("\n")]).status).toBe(status);
   },
 );
 
@@ -154,9 +185,12 @@ test("an expired key that does not look like a lock gets only a warning if its w
   const under = (key: string, holder = 1) =>
     [1, 2, 3]
       .map(
-        (n) => `${n}0000 ${holder} locks mutex 5000;; ${job(n, key, "deletes-late")} ${n}2001 ${holder} unlocks mutex`,
+        (n) => `
+          ${n}0000 ${holder} locks mutex 5000
+          ${job(n, key, "deletes-late")}
+          ${n}2001 ${holder} unlocks mutex`,
       )
-      .join(";;");
+      .join("\n");
   expect(judgeStories([under("throttle")])).toMatchObject({
     status: "passed",
     warnings: [expect.stringContaining("--assume 'job-lock=throttle'")],

@@ -127,7 +127,12 @@ test.each([
 });
 
 test.each([
-  ["3 1 does start;; 4 1 does stop", true],
+  [
+    `
+      3 1 does start
+      4 1 does stop`,
+    true,
+  ],
   ["3 1 does v3", true],
   ["3 1 does 3", false],
 ])(
@@ -135,7 +140,17 @@ test.each([
   (more, expected) => {
     const [plan, events] = [
       { work: {} },
-      parseEvents(roundOf(1, `0 0 adds 1;; 0 0 adds 2;; 1 1 does 1;; 2 1 does 2;; ${more}`).events),
+      parseEvents(
+        roundOf(
+          1,
+          `
+            0 0 adds 1
+            0 0 adds 2
+            1 1 does 1
+            2 1 does 2
+            ${more}`,
+        ).events,
+      ),
     ];
     expect(chooseEffectMatcher(plan, learnJobNames(plan, events), events, new Set()).isByName).toBe(expected);
   },

@@ -28,22 +28,59 @@ test("a job's Redis commands are traced through its stream entry id, or the key 
     3 1 does /invoices/7
     4 1 XACK jobs g 1700-0 -> :1`;
   expect(commandsOf("/invoices/7", stream)).toEqual(["1 XREADGROUP gets", "2 XAUTOCLAIM gets", "1 XACK"]);
-  const hash = "1 1 RPOP ids -> a1;; 2 1 HGETALL job:a1 -> invoice 7;; 3 1 does 7;; 4 1 DEL job:a1 -> :1";
+  const hash = `
+    1 1 RPOP ids -> a1
+    2 1 HGETALL job:a1 -> invoice 7
+    3 1 does 7
+    4 1 DEL job:a1 -> :1`;
   expect(commandsOf("7", hash)).toEqual(["1 RPOP gets", "1 HGETALL gets", "1 DEL"]);
 });
 
 test("tracing an undelivered job's commands ignores counts and ids that happen to equal its name", () => {
   const taken = [2, 3]
-    .map((n) => `${n} 1 EVALSHA moveToActive 1 wait -> {"id":${n}} tries 1;; ${n} 1 does /orders/${n}`)
-    .join(";;");
-  expect(commandsOf("1", `1 0 adds 1;; 1 0 EVALSHA addJob 1 wait {"id":1} -> :1;; ${taken}`)).toEqual(["0 EVALSHA"]);
+    .map(
+      (n) => `
+        ${n} 1 EVALSHA moveToActive 1 wait -> {"id":${n}} tries 1
+        ${n} 1 does /orders/${n}`,
+    )
+    .join("\n");
+  expect(
+    commandsOf(
+      "1",
+      `
+        1 0 adds 1
+        1 0 EVALSHA addJob 1 wait {"id":1} -> :1
+        ${taken}`,
+    ),
+  ).toEqual(["0 EVALSHA"]);
 });
 
 test("an unfinished job's name is read from the payload field that holds the names of finished jobs", () => {
-  const done = [1, 2, 3].map((n) => `${n} 1 RPOP waiting -> {"try":1,"id":"a${n}"};; ${n} 1 does a${n}`).join(";;");
-  expect(roundOf(2, `${done};; 9 2 RPOP waiting -> {"try":1,"id":"a4"}`).undone).toEqual(["a4"]);
-  const added = [1, 2, 3].map((n) => `${n} 0 LPUSH waiting a${n} -> :1`).join(";;");
-  expect(roundOf(2, `${added};; 5 1 does a1;; 6 1 does a2`).undone).toEqual(["a3"]);
+  const done = [1, 2, 3]
+    .map(
+      (n) => `
+        ${n} 1 RPOP waiting -> {"try":1,"id":"a${n}"}
+        ${n} 1 does a${n}`,
+    )
+    .join("\n");
+  expect(
+    roundOf(
+      2,
+      `
+        ${done}
+        9 2 RPOP waiting -> {"try":1,"id":"a4"}`,
+    ).undone,
+  ).toEqual(["a4"]);
+  const added = [1, 2, 3].map((n) => `${n} 0 LPUSH waiting a${n} -> :1`).join("\n");
+  expect(
+    roundOf(
+      2,
+      `
+        ${added}
+        5 1 does a1
+        6 1 does a2`,
+    ).undone,
+  ).toEqual(["a3"]);
 });
 
 test("the installed BullMQ's Lua scripts are identified by their SHA-1 hashes", () => {

@@ -14,7 +14,7 @@ import {
 import { mark } from "./judge-stories.ts";
 import { roundOf } from "./story.ts";
 
-const eventsOf = (...lines) => roundOf(1, lines.join(";;")).events;
+const eventsOf = (...lines) => roundOf(1, lines.join("\n")).events;
 const waited = (ms, waitedMs, byWorkerMs) => mark(ms, "waited", { waitedMs, byWorkerMs });
 const denied = { "machine-stalls": false };
 
@@ -40,7 +40,13 @@ test.each([
   [4_500, waited(2_000, 600, [0, 600]), undefined],
   [4_500, waited(900, 600), undefined],
   [4_500, "2000 0 stalls 600", true],
-  [4_500, `2000 0 stalls 600;; ${waited(2_000, 600, [0, 600])}`, undefined],
+  [
+    4_500,
+    `
+      2000 0 stalls 600
+      ${waited(2_000, 600, [0, 600])}`,
+    undefined,
+  ],
   [9_000, "3000 0 stalls 1100", true],
   [9_000, "3000 0 stalls 900", undefined],
 ])(

@@ -3,7 +3,7 @@ import { createJobCommandLog } from "../../../../harness/jobs/outages/job-trail.
 import { readCommands } from "../../../../harness/jobs/record/redis-commands.ts";
 
 /**
- * Builds one round of a history from a story: lines of the form `ms process action`, separated by newlines or `;;`.
+ * Builds one round of a history from a story: one event on each line, in the form `ms process action`.
  * A process is `2` for worker 2, or `2.3` for that worker's third process. The actions are:
  * - `does JOB [KEY]`, `is OUTCOME {detail}` and `answers STATUS MS [BODY]`
  * - `locks KEY MS [TOKEN]`, `renews KEY MS`, `unlocks KEY` and `deletes KEY` (a release without an owner check)
@@ -18,7 +18,7 @@ export function roundOf(round: number, story: string, { profiler } = {}) {
   const events = [];
   const tokens = new Map<string, string>();
   const jobs = new Set<string>();
-  for (const line of story.split(/\n|;;/).filter((each) => each.trim() !== "")) {
+  for (const line of story.split("\n").filter((each) => each.trim() !== "")) {
     const [ms, process, verb, ...rest] = line.trim().split(/ +/) as [string, string, string, ...string[]];
     const [worker = 0, incarnation = 1] = process.split(".").map(Number);
     const at = { atNs: Number(ms) * 1e6, round, arm: "app", worker, incarnation, phase: "ok" };
