@@ -26,23 +26,25 @@ const ROUNDS = sized(3, 1);
 const AS_WRITTEN = "./test/bench/programs/set-nx-as-written.mjs";
 const CALL = "token = acquire(name, ttlMs); release(name, token)";
 
+const WIDE_LIMIT_MB = 2_000;
+
 /** Measures the cost of the first command in the README. */
 export const mainJob: Benchmark = {
   name: "main job",
-  method: "One run each of `harness lock --workers 4 --rate 1200`, and with `--workers 40`",
+  method:
+    "`harness lock --workers 4 --rate 1200`, medians of 3 runs, and one run with `--workers 40`. Memory is the peak of the summed PSS of all processes, read every second",
   findMissing: () => (BASE ? undefined : "HOLDFAST_BENCH_BASE"),
   async run() {
-    const run = async (options: string[], clone?: string) => {
-      const { result, seconds, cpuMs, peakPssMb } = await harness(".", ["lock", ...options], 0, clone);
-      strictEqual(result.status, "passed");
-      return { seconds, cpuSeconds: cpuMs / 1e3, peakMb: peakPssMb };
-    };
-    const [own, base] = [await run([]), await run([], BASE)];
-    const wide = await run(["--workers", "40"]);
+    const [own, base] = await measureMainJob(4, ROUNDS);
+    const [wide, wideBase] = await measureMainJob(40, 1);
+    const wideGoal = Math.floor((100 * WIDE_LIMIT_MB) / wideBase.peakMb) / 100;
     const againstBase = [
-      compare("wall time", own.seconds, "the base", base.seconds, "s", 1.05),
-      compare("processor time", own.cpuSeconds, "the base", base.cpuSeconds, "s", 1),
-      compare("peak memory (PSS)", own.peakMb, "the base", base.peakMb, "MB", 1),
+      compare("wall time", own.seconds, "the base", base.seconds, "s", 0.7),
+      compare("processor time", own.cpuSeconds, "the base", base.cpuSeconds, "s", 0.6),
+      compare("peak memory (PSS)", own.peakMb, "the base", base.peakMb, "MB", 0.5),
+      compare("wall time, 40 workers", wide.seconds, "the base", wideBase.seconds, "s", 1),
+      compare("processor time, 40 workers", wide.cpuSeconds, "the base", wideBase.cpuSeconds, "s", 1),
+      compare("peak memory, 40 workers", wide.peakMb, "the base", wideBase.peakMb, "MB", wideGoal),
     ];
     return [
       ...againstBase.map((figure) => ({ ...figure, isPeerEarlierBuild: true })),
@@ -52,6 +54,30 @@ export const mainJob: Benchmark = {
     ];
   },
 };
+
+type JobCost = Record<"seconds" | "cpuSeconds" | "peakMb", number>;
+
+/** Alternates between this build and the base, so that a change in the machine's speed affects both. */
+async function measureMainJob(workers: number, runs: number): Promise<[own: JobCost, base: JobCost]> {
+  const run = async (clone?: string): Promise<JobCost> => {
+    const args = ["lock", "--workers", String(workers), "--rate", "1200"];
+    const { result, seconds, cpuMs, peakPssMb } = await harness(".", args, 0, clone);
+    strictEqual(result.status, "passed");
+    return { seconds, cpuSeconds: cpuMs / 1e3, peakMb: peakPssMb };
+  };
+  const own: JobCost[] = [];
+  const base: JobCost[] = [];
+  for (let index = 0; index < runs; index += 1) {
+    own.push(await run());
+    base.push(await run(BASE));
+  }
+  const mediansOf = (costs: readonly JobCost[]): JobCost => ({
+    seconds: median(costs.map(({ seconds }) => seconds)),
+    cpuSeconds: median(costs.map(({ cpuSeconds }) => cpuSeconds)),
+    peakMb: median(costs.map(({ peakMb }) => peakMb)),
+  });
+  return [mediansOf(own), mediansOf(base)];
+}
 
 /** How much time the harness adds to an acquire, compared with a simple loop that sends the same commands. */
 export const observerEffect: Benchmark = {
@@ -147,7 +173,7 @@ function barePythonP50Ms(python: string): Promise<number> {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "`--rate max` with 4 workers that write journals, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
+    "`--rate max` with 4 workers, medians of 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and record nothing. Holdfast's workers combine their socket writes, bare ioredis uses auto-pipelining, and redis-benchmark writes each command separately",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
@@ -165,7 +191,7 @@ export const saturation: Benchmark = {
         measured: perSecond(ours),
         peer: `redis-benchmark ${perSecond(peer)}`,
         ratio: against(peer),
-        goal: { atLeast: 1.5 },
+        goal: { atLeast: 2 },
       },
       {
         name: "the same",
