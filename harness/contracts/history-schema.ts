@@ -20,6 +20,7 @@ export const OPERATIONS = [
   "reference",
   "witness",
   "trace",
+  "tally",
 ] as const satisfies readonly Operation[];
 
 export const PHASES = ["invoke", "ok", "fail", "info"] as const satisfies readonly Phase[];

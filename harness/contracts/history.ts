@@ -67,6 +67,11 @@ export type Operation =
   /** A plain round trip of a worker to the lock's server, with the time of its reply. detail is a ReferenceDetail. */
   | "reference"
   /**
+   * All of a worker's cycles of `--rate max` since its previous tally. detail is a TallyDetail. A round with tallies
+   * has the events of only some cycles: the failed ones, the slow ones, and a sample of the others.
+   */
+  | "tally"
+  /**
    * An entry of the effect log, in the order of the log, with the time at which the log was read. detail is a
    * WitnessDetail.
    */
@@ -134,6 +139,19 @@ export interface ReferenceDetail {
   /** The call of the lock after which the round trip was sent. */
   beside: "acquire" | "release";
   tookNs: number;
+}
+
+/** How often a worker records a tally. */
+export const TALLY_MS = 1_000;
+
+/** The detail of a `tally` event. */
+export interface TallyDetail {
+  /** The start of the period, which ends at the time of the event. */
+  sinceNs: number;
+  grants: number;
+  /** The durations of the calls that returned, in ns, as HdrHistogram V2, compressed, in base64. */
+  acquireHdr: string;
+  releaseHdr: string;
 }
 
 /** The detail of a `sample` event. */

@@ -38,8 +38,8 @@ export interface Journal {
   now(): number;
   /** Appends an event, with the job delivery that it belongs to. Does nothing once the journal is closed. */
   record(entry: JournalEntry, of?: JobDeliveryFields): void;
-  /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
-  recordJson(fields: string): void;
+  /** For a hot path: records an event whose fields are given as JSON, without the braces. Default time: now. */
+  recordJson(fields: string, atNs?: number): void;
   flush(): void;
   close(): void;
 }
@@ -108,9 +108,9 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
           : JSON.stringify({ atNs, ...who, ...rest }),
       );
     },
-    recordJson(fields) {
+    recordJson(fields, atNs = now()) {
       if (closed) return;
-      add(`{"atNs":${now()},${fixed},${fields}}`);
+      add(`{"atNs":${atNs},${fixed},${fields}}`);
     },
     flush,
     close() {
@@ -134,7 +134,7 @@ export function teeJournal(first: Journal, second: Journal): Journal {
   return {
     now: first.now,
     record: (entry, of) => onBoth((journal) => journal.record(entry, of)),
-    recordJson: (fields) => onBoth((journal) => journal.recordJson(fields)),
+    recordJson: (fields, atNs) => onBoth((journal) => journal.recordJson(fields, atNs)),
     flush: () => onBoth((journal) => journal.flush()),
     close: () => onBoth((journal) => journal.close()),
   };

@@ -67,6 +67,7 @@ export interface RoundIndex {
   witness: readonly HistoryEvent[];
   samples: readonly HistoryEvent[];
   references: readonly HistoryEvent[];
+  tallies: readonly HistoryEvent[];
   trace: readonly HistoryEvent[];
   /** The round's milestone events: `load-start`, `load-end`, `healed`, `drained` and `gave-up`. */
   milestones: ReadonlyMap<string, HistoryEvent>;
@@ -91,6 +92,7 @@ function buildIndex(armRound: ArmRound): RoundIndex {
   const witness: HistoryEvent[] = [];
   const samples: HistoryEvent[] = [];
   const references: HistoryEvent[] = [];
+  const tallies: HistoryEvent[] = [];
   const trace: HistoryEvent[] = [];
   const holders = new Map<string, string>();
 
@@ -117,6 +119,9 @@ function buildIndex(armRound: ArmRound): RoundIndex {
       case "reference":
         references.push(event);
         continue;
+      case "tally":
+        tallies.push(event);
+        continue;
       case "sample":
         samples.push(event);
         break;
@@ -128,7 +133,19 @@ function buildIndex(armRound: ArmRound): RoundIndex {
     }
     if (event.worker > 0) incarnationOf(incarnations, event).lastOwn = event;
   }
-  return { armRound, executions, arrivals, incarnations, faults, witness, samples, references, trace, milestones };
+  return {
+    armRound,
+    executions,
+    arrivals,
+    incarnations,
+    faults,
+    witness,
+    samples,
+    references,
+    tallies,
+    trace,
+    milestones,
+  };
 }
 
 function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: HistoryEvent): void {

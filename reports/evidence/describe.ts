@@ -147,6 +147,8 @@ export function describeEvent(event: Evidence): string {
       return event.detail?.unhandled === undefined ? "reports its status" : "throws an error";
     case "reference":
       return "times a plain round trip";
+    case "tally":
+      return "counts its cycles";
     case "witness":
       return "records an effect";
     case "trace":

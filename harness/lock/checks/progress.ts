@@ -144,11 +144,16 @@ export const progressChecker: LockPropertyChecker = {
     },
   },
   claim: (rounds) => (rounds.some(requiresLockHandover) ? "lock: progress" : "lock: progress without rivals"),
-  tested: (round) => ({
-    calls: sum([...round.index.executions.values()], (execution) => callsOf(execution).length),
-    grants: round.holds.length,
-    "grants after a refusal": countLockHandovers(round),
-  }),
+  tested(round) {
+    const { index, holds } = round;
+    // A worker journals every cycle that fails or is slow. So the cycles that it only tallied are evidence too.
+    const onlyTallied = Math.max(0, sum(index.tallies, ({ detail }) => Number(detail?.grants)) - holds.length);
+    return {
+      calls: sum([...index.executions.values()], (execution) => callsOf(execution).length) + 2 * onlyTallied,
+      grants: holds.length + onlyTallied,
+      "grants after a refusal": countLockHandovers(round),
+    };
+  },
   whyNotTested: explainNoJobArrived,
   doubts: describeStarvedKeys,
   cases: (round) => [

@@ -22,7 +22,7 @@ const SHORTEST_PART_MS = 15_000;
 const JOBS_PER_SIMULATED_PART = 3_000;
 /** A real part takes a few more seconds to drain its queue. Longer parts waste less time, but a kill loses more. */
 const REAL_PART = { ms: 30_000, maxJobs: 5_000, minJobTimes: 5 } as const;
-/** `--rate max` records three events for each of up to 100,000 calls per second. */
+/** `--rate max` may journal up to 100,000 calls per second: with shared keys, or with the user's own checks. */
 const SATURATED_PART_MS = 5_000;
 
 /**

@@ -1,8 +1,9 @@
+import { TALLY_MS } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import { mergeRoundMetrics } from "../../results/add-figures.ts";
 import type { AcquireChartPoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
-import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
+import { hasEnoughSamples, quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { summarizeEnqueueLag } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
 import { analyzeLockRound } from "../checks/round.ts";
@@ -10,6 +11,7 @@ import { summarizeContention } from "./contention.ts";
 import { readMachineUsage } from "./machine-usage.ts";
 import { readRedisUsage, sendsWallClockTimestamp } from "./redis-usage.ts";
 import { plannedArrivalsNs, type RoundMeasurements } from "./round-facts.ts";
+import { mergeTalliedLatencies, type Tally } from "./tallies.ts";
 
 /** Computes the metrics of one lock or baseline: per round, in total, and as chart series. */
 export function computeLockOrBaselineMetrics(
@@ -17,7 +19,8 @@ export function computeLockOrBaselineMetrics(
   facts: readonly RoundMeasurements[],
   plan: LockPlan,
 ): ArmResult {
-  const stepMs = seriesStepMs(sum(facts, ({ loadNs }) => loadNs) / 1e6);
+  const shortestStepMs = facts.some(({ tallies }) => tallies.length > 0) ? TALLY_MS : 0;
+  const stepMs = Math.max(shortestStepMs, seriesStepMs(sum(facts, ({ loadNs }) => loadNs) / 1e6));
   const rounds = facts.map((each) => ({ ...figuresOf(each, plan), round: each.round, loadStartNs: each.loadStartNs }));
   return {
     name: arm.name,
@@ -52,10 +55,8 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     backlog: facts.backlog,
     grant: summariseLatencies(facts.grantsNs),
     redisUsage: readRedisUsage(facts.index),
-    acquire: summariseLatencies(facts.acquires.map(({ tookNs }) => tookNs)),
-    acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
+    ...callLatenciesOf(facts),
     acquireInBursts: summariseLatencies(facts.acquiresInBursts),
-    release: summariseLatencies(facts.releasesNs),
     reference: referencesNs && {
       besideAcquire: summariseLatencies(referencesNs.acquire),
       besideRelease: summariseLatencies(referencesNs.release),
@@ -71,6 +72,20 @@ function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
     failover: facts.failover,
+  };
+}
+
+function callLatenciesOf(facts: RoundMeasurements): Pick<ArmFigures, "acquire" | "acquireOutsideFaults" | "release"> {
+  const { tallies } = facts;
+  if (tallies.length > 0) {
+    // `--rate max` injects no faults.
+    const acquire = mergeTalliedLatencies(tallies, "acquireHdr");
+    return { acquire, acquireOutsideFaults: acquire, release: mergeTalliedLatencies(tallies, "releaseHdr") };
+  }
+  return {
+    acquire: summariseLatencies(facts.acquires.map(({ tookNs }) => tookNs)),
+    acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
+    release: summariseLatencies(facts.releasesNs),
   };
 }
 
@@ -124,6 +139,7 @@ function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
     const step = stepOf(atNs);
     acquires.getOrInsertComputed(step, () => []).push(tookNs);
   }
+  const tallies = Map.groupBy(facts.tallies, ({ startNs, endNs }) => stepOf((startNs + endNs) / 2));
   const lastOfLoad = Math.ceil(loadNs / 1e6 / stepMs) - 1;
   const last = Math.max(lastOfLoad, ...[offered, achieved, duplicates, acquires].flatMap((map) => [...map.keys()]));
   return Array.from({ length: last + 1 }, (_, step) => ({
@@ -136,7 +152,7 @@ function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
       .get(step)
       ?.slice(0, MAX_TIMED_DUPLICATES)
       .map((atNs) => Math.round((atNs - loadStartNs) / 1e5) / 10),
-    ...acquireBand(acquires.get(step) ?? []),
+    ...(tallies.size > 0 ? talliedBand(tallies.get(step) ?? []) : acquireBand(acquires.get(step) ?? [])),
   }));
 }
 
@@ -156,5 +172,15 @@ function acquireBand(tookNs: readonly number[]): Band {
     acquireP90Ms: inMs(tailQuantile(values, 0.9)),
     acquireP99Ms: inMs(tailQuantile(values, 0.99)),
     acquireMaxMs: inMs(quantile(values, 1)),
+  };
+}
+
+function talliedBand(tallies: readonly Tally[]): Band {
+  const { count, p50Ms, p90Ms, p99Ms, maxMs } = mergeTalliedLatencies(tallies, "acquireHdr");
+  return {
+    acquireP50Ms: p50Ms,
+    acquireP90Ms: hasEnoughSamples(count, 0.9) ? p90Ms : null,
+    acquireP99Ms: hasEnoughSamples(count, 0.99) ? p99Ms : null,
+    acquireMaxMs: maxMs,
   };
 }

@@ -26,6 +26,7 @@ import { countDuplicatesByCause } from "./duplicate-causes.ts";
 import { measureFailovers } from "./failover.ts";
 import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
 import { measureLeases } from "./leases.ts";
+import { countTalliedCycles, readTallies, type Tally } from "./tallies.ts";
 
 /**
  * The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the
@@ -47,6 +48,8 @@ export interface RoundMeasurements {
   backlog: Backlog;
   /** How often workers called release while the load lasted. With `--rate max`, each call ends a cycle. */
   cycles: number;
+  /** If there are any, `acquires` and `releasesNs` are only a sample. */
+  tallies: readonly Tally[];
   acquires: readonly TimedAcquire[];
   acquiresOutsideFaults: readonly number[];
   acquiresInBursts: readonly number[];
@@ -99,6 +102,8 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
   const releases = executions.flatMap((execution) => execution.releases);
   const hotKeys = measureHotKeys(round, during);
   const metPause = pauseDetector(index, acquires);
+  const tallies = readTallies(index);
+  const journaledCycles = releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length;
   return {
     arm: armRound.arm,
     round: armRound.round,
@@ -110,7 +115,8 @@ export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): Ro
     crashes: armRound.events.filter(({ op, outcome }) => op === "worker" && outcome === "crashed").length,
     achieved: completedNs.filter(isDuringLoad).length,
     backlog: measureBacklog(plannedArrivalsNs(index), begunNs, during),
-    cycles: releases.filter(({ invoke }) => invoke && isDuringLoad(invoke.atNs)).length,
+    cycles: tallies.length > 0 ? countTalliedCycles(tallies, during) : journaledCycles,
+    tallies,
     acquires,
     acquiresOutsideFaults: acquires.filter((call) => !metPause(call)).map(({ tookNs }) => tookNs),
     acquiresInBursts: acquires.filter(metPause).map(({ tookNs }) => tookNs),

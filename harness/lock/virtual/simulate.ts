@@ -262,7 +262,7 @@ function journalOn(
   return {
     record,
     now: () => process.time.nowNs,
-    recordJson: (fields) => record(JSON.parse(`{${fields}}`)),
+    recordJson: (fields, atNs) => record({ ...JSON.parse(`{${fields}}`), atNs }),
     flush() {},
     close() {
       closed = true;

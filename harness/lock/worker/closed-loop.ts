@@ -16,37 +16,24 @@ import {
   validateAcquireResult,
   validateReleaseResult,
 } from "./contract-answers.ts";
-
-/**
- * Classifies each acquire or release outcome for the recorded history: `ok` (succeeded), `fail` (failed) or `info`
- * (outcome unknown).
- */
-const PHASES = {
-  granted: "ok",
-  released: "ok",
-  refused: "fail",
-  failed: "fail",
-  "not-owner": "fail",
-  indeterminate: "info",
-  unknown: "info",
-} as const;
+import { CycleRecorder, PHASES, type SummariseLatencies } from "./cycle-recorder.ts";
 
 /** Numbers from 0 to 1 that are spread evenly, however many are taken: multiples of the golden ratio. */
 const spread = (index: number): number => (index * 0.6180339887498949) % 1;
 
 const DONE = Promise.resolve();
 
-const formatTook = (tookNs: number | undefined): string =>
-  tookNs === undefined ? "" : `,"detail":{"tookNs":${tookNs}}`;
-
 /**
  * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes
  * or `cycles` are done. Each cycle has a key of its own, unless there are `hotKeys`.
+ * @param summarise present: the cycles are tallied, and only some are journaled
  */
 export function runClosedLoopLoad(
   worker: ConnectedWorker,
   { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs, hotKeys }: Extract<LockPlan["load"], { kind: "max" }>,
+  summarise?: SummariseLatencies,
 ): void {
+  const recorder = new CycleRecorder(worker.journal, summarise);
   // If locks are released immediately, each acquire is recorded as one journal entry with its duration.
   const holds = holdMs !== undefined && holdMs > 0;
   let ended = false;
@@ -60,6 +47,7 @@ export function runClosedLoopLoad(
   worker.beforeClose(async () => {
     ended = true;
     await Promise.all(loops);
+    recorder.close();
   });
 
   function startLoop(lane: number): Promise<void> {
@@ -72,41 +60,37 @@ export function runClosedLoopLoad(
    * cycle.
    */
   async function runRoutineLane(
-    { journal, assignment, reference }: ConnectedWorker,
+    { assignment, reference }: ConnectedWorker,
     routine: NonNullable<Lock["routine"]>,
     lane: number,
   ): Promise<void> {
     const { worker, incarnation, arm, plan } = assignment;
-    for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
+    const keyStart = `${worker}.${incarnation}-${lane}-`;
+    for (let number = 0; !ended && begun < cycles; number += 1) {
       begun += 1;
-      const key = `${worker}.${incarnation}-${lane}-${cycle}`;
-      const hold = `"key":"${key}","token":"${key}"`;
-      const invokedAtNs = journal.now();
+      const cycle = recorder.begin(lane, keyStart + number);
       let calls = 0;
       let hasThrown = false;
       const work = (): Promise<void> => {
         calls += 1;
         if (calls > 1) return DONE;
-        const took = formatTook(journal.now() - invokedAtNs);
-        journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${took}`);
-        reference?.sample("acquire");
-        journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
+        recorder.granted(cycle, { token: cycle.key });
+        reference?.sample("acquire", cycle.grantedAtNs);
+        recorder.releasing(cycle);
         return DONE;
       };
       try {
-        await routine.run(key, work, plan.ttlMs);
+        await routine.run(cycle.key, work, plan.ttlMs);
       } catch {
         hasThrown = true;
       }
       if (calls > 1) throw calledTwiceError(arm.lock.path);
       if (calls === 0) {
-        const [outcome, took] = [hasThrown ? "failed" : "refused", formatTook(journal.now() - invokedAtNs)];
-        journal.recordJson(`"op":"acquire","phase":"fail","outcome":"${outcome}","key":"${key}"${took}`);
+        recorder.notGranted(cycle, hasThrown ? "failed" : "refused");
         continue;
       }
-      const outcome = hasThrown ? "unknown" : "released";
-      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${hold}`);
-      reference?.sample("release");
+      recorder.released(cycle, hasThrown ? "unknown" : "released");
+      reference?.sample("release", cycle.grantedAtNs);
     }
   }
 
@@ -114,31 +98,24 @@ export function runClosedLoopLoad(
     const { signal } = new AbortController();
     const { worker, incarnation, arm, plan } = assignment;
     const { path } = arm.lock;
-    for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
+    const keyStart = `${worker}.${incarnation}-${lane}-`;
+    for (let number = 0; !ended && begun < cycles; number += 1) {
       begun += 1;
-      // The JSON is written by hand, because there are tens of thousands of entries a second. The key also identifies
-      // the execution.
-      const key = `${worker}.${incarnation}-${lane}-${cycle}`;
-      const invokedAtNs = journal.now();
+      const key = keyStart + number;
       if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
+      const cycle = recorder.begin(lane, key);
       const grant = validateAcquireResult(await lock.acquire(key, plan.ttlMs, { signal }), path);
-      const took = formatTook(readReportedDuration(grant)?.tookNs ?? (holds ? undefined : journal.now() - invokedAtNs));
       if (grant.outcome !== "granted") {
-        const phase = PHASES[grant.outcome];
-        journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
+        recorder.notGranted(cycle, grant.outcome, readReportedDuration(grant)?.tookNs);
         continue;
       }
-      const hold = `"key":"${key}","token":${JSON.stringify(grant.token)}`;
-      const fence = Number.isFinite(grant.fencingToken) ? `,"fencingToken":${grant.fencingToken}` : "";
-      journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${fence}${took}`);
-      reference?.sample("acquire");
+      recorder.granted(cycle, grant, readReportedDuration(grant)?.tookNs);
+      reference?.sample("acquire", cycle.grantedAtNs);
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
-      journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
+      recorder.releasing(cycle);
       const answer = validateCycleRelease(await lock.release(key, grant.token), path);
-      const { outcome } = answer;
-      const end = hold + formatTook(readReportedDuration(answer)?.tookNs);
-      journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${end}`);
-      reference?.sample("release");
+      recorder.released(cycle, answer.outcome, readReportedDuration(answer)?.tookNs);
+      reference?.sample("release", cycle.grantedAtNs);
     }
   }
 }

@@ -73,6 +73,7 @@ import {
   watchOpenResources,
 } from "./connected-worker.ts";
 import { callAsPromise } from "./contract-answers.ts";
+import type { SummariseLatencies } from "./cycle-recorder.ts";
 import { connectPingProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
@@ -100,6 +101,7 @@ export class LockWorker {
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
   private reference: BenchmarkCaller | undefined;
+  private summarise: SummariseLatencies | undefined;
   private stopReporting = (): void => {};
   private begun: Promise<void> | undefined;
 
@@ -119,6 +121,7 @@ export class LockWorker {
     if (!this.kept) stopRedirectingConnections();
     // The process may have been started for a round that saved memory.
     if (process.execArgv.includes(SMALL_HEAP_FLAG)) keepHeapSmall(assignment.savesMemory === true);
+    this.summarise = talliesCycles(assignment.plan) ? await loadHistograms() : undefined;
     const { lock } = assignment.arm;
     // Only the user's modules have source maps.
     if (![lock, assignment.plan.job, assignment.plan.queue].every(isBuiltInWorkload))
@@ -221,7 +224,7 @@ export class LockWorker {
   async takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> {
     const worker = this.connectedWorker();
     const { load } = worker.assignment.plan;
-    if (load.kind === "max") return runClosedLoopLoad(worker, load);
+    if (load.kind === "max") return runClosedLoopLoad(worker, load, this.summarise);
     this.begun = worker.takeJobs(triggers);
     await this.begun;
   }
@@ -335,6 +338,17 @@ const stopOwnGroup = (): void => void process.kill(-process.pid, "SIGSTOP");
  */
 const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
   load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
+
+/** A matrix case with a fixed number of cycles judges each one, and so may the user's own checks. */
+const talliesCycles = (plan: WorkerAssignment["plan"]): boolean =>
+  measuresCycles(plan) && !("cycles" in plan.load) && !plan.checks?.length;
+
+async function loadHistograms(): Promise<SummariseLatencies> {
+  const { summariseLatencies } = await import("../../statistics/histogram.ts");
+  // The first call compiles WebAssembly, which must not happen under load.
+  summariseLatencies([]);
+  return summariseLatencies;
+}
 
 /** Describes a lock for the checks, which judge it by its declared capabilities. */
 export const describeLockForChecks = (lock: Lock) => ({

@@ -12,8 +12,9 @@ export interface PingLatencyProbe {
   /**
    * Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that
    * call.
+   * @param nowNs a recent time, which saves a hot path from reading the clock again
    */
-  sample(beside: ReferenceDetail["beside"]): void;
+  sample(beside: ReferenceDetail["beside"], nowNs?: number): void;
   /** Times one round trip without recording it, in ns. Undefined: there was no reply. */
   ping(): Promise<number | undefined>;
   close(): void;
@@ -72,8 +73,8 @@ export function connectPingProbe(
 
   return {
     ping,
-    sample(beside) {
-      if (!isWaiting && journal.now() >= dueAtNs[beside]) void record(beside);
+    sample(beside, nowNs) {
+      if (!isWaiting && (nowNs ?? journal.now()) >= dueAtNs[beside]) void record(beside);
     },
     close() {
       isClosed = true;
