@@ -10,7 +10,7 @@ export function collectGarbage(): void {
 /** Keeps V8's young generation at its size. Otherwise it grows by tens of megabytes, to make collections rarer. */
 export const SMALL_HEAP_FLAG = "--semi-space-growth-factor=1";
 
-/** Turns `SMALL_HEAP_FLAG` on or off. A process whose speed is measured must run with V8's default. */
+/** Turns `SMALL_HEAP_FLAG` on or off. A process whose latency is measured must run with V8's default. */
 export function keepHeapSmall(isOn: boolean): void {
   setFlagsFromString(isOn ? SMALL_HEAP_FLAG : "--semi-space-growth-factor=2");
 }

@@ -21,7 +21,7 @@ export interface WorkerAssignment {
   journalFile: string;
   /** True: the worker records nothing, so that recording is not part of what is measured. */
   isBenchmark?: boolean;
-  /** True: the round measures no latency, so the worker may collect garbage more often to save memory. */
+  /** True: no latency is measured, and the worker may collect garbage more often to save memory. */
   savesMemory?: boolean | undefined;
   lockNodes: readonly LockNode[];
   /** The addresses that a client can learn from a sentinel or a cluster. */

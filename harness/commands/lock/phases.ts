@@ -124,6 +124,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
       ...setup,
       ...resources,
       isConcurrent,
+      savesMemory: isConcurrent,
       triesLocksFirst,
       moreTrials: search?.trials,
       searchEnded: simulating,

@@ -1,3 +1,4 @@
+import { availableParallelism } from "node:os";
 import { setImmediate } from "node:timers/promises";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
@@ -56,6 +57,12 @@ const SINGLE_CALL_WAIT_NS = 5e9;
 const TIMEOUT_MS = 120_000;
 /** A worker that takes longer than this to close is not worth reusing. */
 const FINISH_MS = 1_000;
+
+/**
+ * Above this, each worker does only a small share of the jobs at saturation, but its heap would grow as if it did them
+ * all.
+ */
+const CROWDED_WORKERS_PER_CORE = 8;
 
 /** One benchmark of one lock. */
 interface Step {
@@ -220,7 +227,9 @@ function planSteps(plan: LockPlan): Step[] {
  * proxy, which would be its bottleneck.
  */
 function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
-  return startWorkersForRound(armRound, name === "latency" ? options : bypassProxy(options), "benchmark");
+  if (name === "latency") return startWorkersForRound(armRound, options, "benchmark");
+  const savesMemory = armRound.plan.workers > CROWDED_WORKERS_PER_CORE * availableParallelism();
+  return startWorkersForRound(armRound, { ...bypassProxy(options), savesMemory }, "benchmark");
 }
 
 const bypassProxy = (setup: WorkerSetup): WorkerSetup => ({

@@ -158,11 +158,8 @@ export interface WorkerSetup {
   startedAtMonotonicNs: string;
   /** Starts or reuses a worker process. By default, each worker gets a new process. */
   startProcess?: StartWorkerProcess;
-  /**
-   * True if a lock's rounds may run alongside other rounds, because they only count duplicate jobs and measure no
-   * latency.
-   */
-  isConcurrent?: boolean | undefined;
+  /** See `WorkerAssignment`. */
+  savesMemory?: boolean | undefined;
 }
 
 export function startWorkersForRound(
@@ -189,7 +186,7 @@ export function startWorkersForRound(
         ? journalPath(folder, round.round, armIndex, `worker${worker}.${incarnation}`)
         : join(temporaryFolder, `${purpose}-${armIndex}-${worker}.ndjson`),
     isBenchmark: purpose === "benchmark",
-    savesMemory: setup.isConcurrent,
+    savesMemory: setup.savesMemory,
     lockNodes: servers.lockNodes,
     discoverable: servers.topology.nodes.flatMap(({ address, direct }) =>
       [address, direct].map(({ host, port }) => ({ host, port })),

@@ -32,6 +32,11 @@ export interface RunRoundsOptions extends WorkerSetup {
   /** Further sets of servers, on which other rounds can run at the same time. */
   spareServers?: readonly RunServers[] | undefined;
   /**
+   * True if a lock's rounds may run alongside other rounds, because they only count duplicate jobs and measure no
+   * latency.
+   */
+  isConcurrent?: boolean | undefined;
+  /**
    * Supplies extra failure tests (trials) that are not known at the start of the run. Called once all planned rounds
    * have started.
    */
