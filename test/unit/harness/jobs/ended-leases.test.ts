@@ -83,7 +83,8 @@ const thrice = (key: string, end?: string) => [1, 2, 3].map((n) => job(n, key, e
 test("a lease that expires during a job fails a fault-free run, and the report says that it assumed the key is a job lock", () => {
   const { status, findings, assumptions } = judgeStories([
     `
-      ${overrun} 11100 2 locks index 1000
+      ${overrun}
+      11100 2 locks index 1000
       11200 2 unlocks index`,
   ]);
   expect(status).toBe("failed");
