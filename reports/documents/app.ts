@@ -10,8 +10,7 @@ import {
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import { ASSUMPTIONS_PROPERTY } from "../../harness/verdict/property.ts";
 import { nameOfTrial } from "../defects/app.ts";
-import type { ReportBlock, ReportDocument, TableCell } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import { type ReportBlock, type ReportDocument, repeatColumn, type TableCell } from "../document.ts";
 import {
   escapeAndTruncate,
   formatDuration,

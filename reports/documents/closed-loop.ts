@@ -1,6 +1,5 @@
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
-import type { ReportSection, ReportTable } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import { type ReportSection, type ReportTable, repeatColumn } from "../document.ts";
 import { formatDuration, formatMs, formatNumber, joinWithAnd, plural } from "../format.ts";
 import { dotPlotWithRanges } from "../html/charts/bars.ts";
 import { renderTabGroup } from "../html/components.ts";
@@ -16,9 +15,6 @@ import {
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 
 // The parts of a report that only `--rate max` has.
-
-export const isClosedLoop = ({ arms }: LockResult): boolean =>
-  arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
 
 /** Builds the results table of `--rate max`, with a row for each metric and a column for each lock. */
 export function closedLoopTable({ arms }: LockResult): ReportTable {

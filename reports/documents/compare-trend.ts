@@ -1,8 +1,7 @@
 // The section of a trend's report that follows each deciding figure over the runs.
 
 import type { Trend } from "../../harness/results/compare-schema.ts";
-import type { ReportSection, ReportTable } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import { type ReportSection, type ReportTable, repeatColumn } from "../document.ts";
 import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { type TrendLine, trendChart } from "../html/charts/trend.ts";
 import { html } from "../html/markup.ts";

@@ -14,8 +14,7 @@ import {
 } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
-import type { ReportTable, TableCell } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import { type ReportTable, repeatColumn, type TableCell } from "../document.ts";
 import { formatMs, formatNumber, formatPercent, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
 import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";

@@ -9,10 +9,10 @@ import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joi
 import { assertionTable } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
+import { isClosedLoop } from "../summary/load-figures.ts";
 import { locksWithoutBaselines } from "../summary/lock.ts";
 import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
-import { isClosedLoop } from "./closed-loop.ts";
 import { headlineTable } from "./lock-metric-table.ts";
 import { describeMemoryUse } from "./long-run.ts";
 

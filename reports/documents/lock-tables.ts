@@ -1,8 +1,7 @@
 import { commandsPerJob } from "../../harness/results/add-figures.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
-import type { ReportTable, TableCell, TextTone } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import { type ReportTable, repeatColumn, type TableCell, type TextTone } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { lockOrBaselineTitle } from "../summary/lock.ts";
 import { describeDuplicates } from "../summary/lock-figures.ts";

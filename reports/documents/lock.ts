@@ -11,6 +11,7 @@ import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
 import { assertionTable, listChartLimits } from "../summary/assertions.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
+import { isClosedLoop } from "../summary/load-figures.ts";
 import {
   describeDuplicateRateBounds,
   describeFailureTrials,
@@ -22,7 +23,7 @@ import {
 } from "../summary/lock.ts";
 import { warnOfFailedCalls, warnOfStalls } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, explainMeasurementMethods } from "../summary/lock-figures.ts";
-import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
+import { closedLoopSection, closedLoopTable, explainClosedLoop } from "./closed-loop.ts";
 import { drawPauseAndStallHistograms, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
 import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lock-screen.ts";

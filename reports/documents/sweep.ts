@@ -6,8 +6,14 @@ import {
   type SweepPoint,
 } from "../../harness/results/lock-schema.ts";
 import { findMissedLimit } from "../../harness/results/sweep.ts";
-import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
-import { repeatColumn } from "../document.ts";
+import {
+  type ReportBlock,
+  type ReportDocument,
+  type ReportSection,
+  type ReportTable,
+  repeatColumn,
+  type TableCell,
+} from "../document.ts";
 import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
 import type { ChartLimit } from "../html/charts/figure.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
@@ -15,7 +21,13 @@ import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
 import { listChartLimits } from "../summary/assertions.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
-import { chooseSweepMetrics, formatLoadMetric, isMetricApplicable, loadMetricLabel } from "../summary/load-figures.ts";
+import {
+  chooseSweepMetrics,
+  formatLoadMetric,
+  isClosedLoop,
+  isMetricApplicable,
+  loadMetricLabel,
+} from "../summary/load-figures.ts";
 import { lockColumnHeading } from "../summary/lock-figures.ts";
 import {
   describeSweep,
@@ -27,7 +39,7 @@ import {
   listSweepSeries,
   nameSweptOption,
 } from "../summary/sweep.ts";
-import { describeBenchmarkConditions, describeRetries, isClosedLoop } from "./closed-loop.ts";
+import { describeBenchmarkConditions, describeRetries } from "./closed-loop.ts";
 import { buildLockReport } from "./lock.ts";
 import { summariseSweepUnderFaults } from "./sweep-under-faults.ts";
 

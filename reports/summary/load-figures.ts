@@ -185,10 +185,9 @@ export const faultMetrics = {
  * measured.
  */
 export function chooseLoadMetrics(arms: readonly ArmFigures[], hasFaults = false): LoadMetric[] {
-  const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
   const all = arms.some(({ hotKeys }) => hotKeys)
     ? hotKeyMetrics
-    : isClosedLoop
+    : isClosedLoop({ arms })
       ? acquireReleaseMetrics
       : hasFaults
         ? faultMetrics
@@ -215,3 +214,7 @@ export function spreadOverRounds({ read }: LoadMetric, rounds: readonly ArmFigur
   const values = rounds.flatMap((round) => read(round) ?? []);
   return values.length === 0 ? undefined : [Math.min(...values), Math.max(...values)];
 }
+
+/** Whether the run had `--rate max`. */
+export const isClosedLoop = ({ arms }: { arms: readonly ArmFigures[] }): boolean =>
+  arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);

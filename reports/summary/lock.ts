@@ -10,7 +10,6 @@ import type {
 import { formatSkippedTests } from "../../harness/results/lock-tests.ts";
 import { formatAdvisedTtl } from "../../harness/results/ttl.ts";
 import { isMissingSituation } from "../../harness/verdict/needs.ts";
-import { isClosedLoop } from "../documents/closed-loop.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import {
   escapeAndTruncate,
@@ -24,6 +23,7 @@ import {
 } from "../format.ts";
 import { isDecidedByAssertions } from "./assertions.ts";
 import { ALREADY_DONE_CHECK_LABEL } from "./handler.ts";
+import { isClosedLoop } from "./load-figures.ts";
 import { listPropertyNamesInState } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
