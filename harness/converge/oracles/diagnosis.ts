@@ -225,7 +225,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
   if (oracle === "CONCURRENT-LOSS") {
     return {
       cause: "Two actions were concurrent, and one of them was lost.",
-      fix: "Merge each field by itself, and keep a number that replicas add to as a counter. If such a loss is acceptable, set `losesNoUpdate` to false, or to the actions that must survive.",
+      fix: "Merge each field and each item of a list by itself, and keep a number that replicas add to as a counter. If two replicas each create the same nested list or map, one replaces the other, so create it once. If such a loss is acceptable, set `losesNoUpdate` to false, or to the actions that must survive.",
     };
   }
   if (shrinkingCutShort) return undefined;

@@ -58,7 +58,11 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
     lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
     if (lostField !== undefined) lost = pair;
-    isAvoidable = lostField !== undefined || keepsNeither(outcomes, pair) || areIndependent(outcomes);
+    isAvoidable =
+      lostField !== undefined ||
+      keepsNeither(outcomes, pair) ||
+      areIndependent(outcomes) ||
+      dropsAddition(outcomes, pair);
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
@@ -81,6 +85,16 @@ function areIndependent({ before, serial, alone }: ViewsByExecutionOrder): boole
     differsFromAll(alone[0]![0], alone[1]!) ||
     listDifferences(alone[0]!, both).every((change) => isNumber(change.before) && isNumber(change.after))
   );
+}
+
+/**
+ * Whether the result lacks a new value that both sequential orders keep. Two additions to one list do not conflict,
+ * even though their order shows.
+ */
+function dropsAddition({ concurrent, serial }: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {
+  const added = pair.map(({ choices }) => choices.fresh);
+  const showsAll = (view: unknown) => added.flat().every((value) => viewContainsText(view, value));
+  return added.every(({ length }) => length > 0) && serial.every(([view]) => showsAll(view)) && !showsAll(concurrent);
 }
 
 function keepsNeither(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[]): boolean {

@@ -59,3 +59,11 @@ test("a correct sync server passes when its short writes overlap", async () => {
     status: "passed",
   });
 });
+
+test.each([
+  [true, ["CONCURRENT-LOSS"]],
+  [false, []],
+])("two concurrent additions to a list must both remain (nested: %s)", async (isNested, oracles) => {
+  const { causes } = await search("apps/comments", { isNested }, { schedules: 100, regions: 2 });
+  expect(causes.map(({ oracle }) => oracle)).toEqual(oracles);
+});
