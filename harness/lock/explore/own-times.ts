@@ -108,10 +108,12 @@ async function measureWait(holdMs: number, play: SchedulePlayer): Promise<LockTi
   const lastTry = round
     .commandsOn(waiter.key ?? "", { startNs: acquire.invoke.atNs, endNs: acquire.end.atNs })
     .findLast(({ detail }) => detail.worker === waiter.worker);
+  const forMs = Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6);
   return {
     lastTryAfterMs: Math.floor(((lastTry ?? acquire.end).atNs - acquire.invoke.atNs) / 1e6),
-    forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6),
-    hasGivenUp: isUnsuccessfulAcquire(acquire),
+    forMs,
+    // An acquire that succeeds while the holder still works has given up too, and runs the job without the lock.
+    hasGivenUp: isUnsuccessfulAcquire(acquire) || COMPETING_ACQUIRE_AT_MS + forMs < holdMs - AT_ONCE_MS,
   };
 }
 

@@ -41,6 +41,11 @@ test("a lock whose key contains the host name fails across two hosts, in the sea
   expect(readFileSync(join(latestRun(cwd), "history.ndjson"), "utf8")).toMatch(/worker-host-\d\/\w+/);
 });
 
+test("a lock that runs its job after the last failed try fails, even if it tries for longer than a lease", async () => {
+  const args = ["explore", ...mendable("grant after the last try"), "--time", "1ms", "--json"];
+  expect(violated(JSON.parse((await startHarness(args, folderForTest())).stdout))).toContain("mutual exclusion");
+});
+
 test("a check-then-set lock is advised to use NX, even if its value is constant", async () => {
   const { stdout } = await startHarness(["explore", ...mendable("no NX, one value"), "--time", "1ms"], folderForTest());
   expect(stdout.replace(/\s+/g, " ")).toMatch(/1\) .* The SET lacks NX\. .*Fix: Take the key in one step.* FAILED/);
