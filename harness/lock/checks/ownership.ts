@@ -244,6 +244,11 @@ function diagnose(
       `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
+  if (verb === "extended" && !change.isChecked && isSentByAcquire(round, change))
+    return provenCause(
+      `An acquire sends ${command} even if it did not get the key.`,
+      "Write the key and its TTL with one command: SET key token NX PX ttl.",
+    );
   if (!change.isChecked && read && client !== "lua") {
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
@@ -274,7 +279,20 @@ function diagnose(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Generate a new random token for each acquire, such as a random UUID.",
     );
-  return observation("The ownership check passed because the lock sent the other holder's token.");
+  const isOfSameProcess = entry.written.worker === change.worker;
+  return observation(
+    "The ownership check passed because the lock sent the other holder's token.",
+    isOfSameProcess ? "Keep each acquire's token in a local variable, not in an object that jobs share." : undefined,
+  );
+}
+
+/** True if the command belongs to an acquire, because its sender was acquiring a lock and had not held one yet. */
+function isSentByAcquire(round: LockRound, { atNs, worker: sender, event }: AppliedKeyChange): boolean {
+  const isAcquiring = acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
+    ({ execution }) => execution.worker === sender,
+  );
+  const hasHeld = round.holds.some(({ execution, startNs }) => execution.worker === sender && startNs <= atNs);
+  return isDirectClientCommand(event) && isAcquiring && !hasHeld;
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */

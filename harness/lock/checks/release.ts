@@ -213,7 +213,18 @@ function orphan(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   if (!isRenewed) return { ...found, tag: "orphan lock: kept alive", isHarmless: !blocked, message };
   const renewed = () =>
     `${message()} After its job had ended, ${workerName(hold.execution)} renewed the key ${formatCountWithNoun(renewals.length, "time")}.`;
-  return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
+  const skipsRelease = findJobError(hold) !== undefined && listReleaseCommands(round, hold).length === 0;
+  const afterThrow = () =>
+    provenCause(
+      "The job had thrown an error, and the lock sent no release.",
+      "Stop the renewal and release the lock in a `finally` block, so that both happen even if the job throws.",
+    );
+  return {
+    ...found,
+    tag: "orphan lock: renewed after a failed release",
+    message: renewed,
+    ...(skipsRelease && { diagnosis: afterThrow }),
+  };
 }
 
 /** True if the change may come from the same worker's later acquire, which reenters the lock with the same value. */

@@ -21,6 +21,9 @@ describe.each([
   ["one value for each process", "Generate a new random token for each acquire, not one per process"],
   ["no NX", "Take the key in one step, with SET key token NX PX ttl"],
   ["TTL in a second command", "Write the key and its TTL with one command"],
+  ["TTL in the same transaction", "Write the key and its TTL with one command"],
+  ["tokens in a shared map", "Keep each acquire's token in a local variable"],
+  ["renewal outlives a thrown job", "in a `finally` block"],
   ["ms as seconds", "PX takes milliseconds"],
   ["half the TTL", "Give Redis the full TTL"],
   ["error as a grant", "Grant the lock only if Redis answers OK"],
@@ -35,6 +38,7 @@ describe.each([
   ["renewal outlives a failed release", "Stop renewing the key before you release it"],
   ["no wait for the job", "it must wait for it"],
   ["plain DEL after 30 s", "Compare the token and delete the key in one Lua script"],
+  ["grant after the last try", "Grant the lock only if Redis answers OK"],
   ["grant after 30 s", "Grant the lock only if Redis answers OK"],
 ])("harness explore on a lock with the bug '%s'", (mistake, advice) => {
   test("fails the lock and advises the matching fix", async () => {
