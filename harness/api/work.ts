@@ -1,13 +1,13 @@
 // The work behind each function of the API that may run the user's code. It runs in the caller's process, or else in a
 // sandbox.
 import { prepareAppRun } from "../commands/app/prepare.ts";
-import { appOptionTable } from "../commands/app/request.ts";
-import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
+import { appOptionTable, convergeOptionTable, lockOptionTable } from "../commands/config/option-tables.ts";
+import { makeConvergeRequest } from "../commands/converge/request.ts";
 import { requireLoadableCrdt } from "../commands/converge/require-loadable.ts";
 import { recordConvergeRun } from "../commands/converge/run.ts";
 import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
 import type { CommandIo } from "../commands/io.ts";
-import { lockOptionTable, makeLockRequest } from "../commands/lock/request.ts";
+import { makeLockRequest } from "../commands/lock/request.ts";
 import { recordLockRun } from "../commands/lock/run.ts";
 import { makeMatrixRequest, matrixOptionTable, recordMatrixRun } from "../commands/matrix/matrix.ts";
 import type { CommandRequestContext } from "../commands/request.ts";

@@ -188,7 +188,7 @@ export async function resolveCommand(
   if (values.printConfig !== true) return input;
   return {
     ...input,
-    printed: formatConfig(command.options, command.complete?.(options, { cwd, file }) ?? options, {
+    printed: formatConfig(command.options, (await command.complete?.(options, { cwd, file })) ?? options, {
       json: values.json === true,
       path: file?.path,
     }),

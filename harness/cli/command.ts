@@ -38,7 +38,7 @@ export interface Command<Table extends OptionTable = OptionTable> {
   complete?(
     options: ResolvedOptions<Table>,
     context: { cwd: string; file: CommandInput<Table>["file"] },
-  ): ResolvedOptions<Table>;
+  ): ResolvedOptions<Table> | Promise<ResolvedOptions<Table>>;
   /** Runs the command, and returns the exit code. */
   run(input: CommandInput<Table>, io: CommandIo): Promise<number> | number;
 }

@@ -1,6 +1,5 @@
 import { appendFileSync, existsSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
-import { builtInReporters, findReporter } from "../../reports/registry.ts";
 import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
@@ -14,7 +13,7 @@ import { serializeResult, writeAtomically } from "../results/store.ts";
 import { outside } from "../sandbox/current.ts";
 import type { CommandIo } from "./io.ts";
 import { whyNotLoadable } from "./module-probe.ts";
-import { parseWorkloadText } from "./workloads.ts";
+import { parseWorkloadText } from "./workload-text.ts";
 
 export interface NamedReporter {
   name: string;
@@ -29,9 +28,9 @@ export interface NamedReporter {
 export async function loadReporters(names: readonly string[], folder: string): Promise<NamedReporter[]> {
   await outside.call?.("loadReporters", names, folder);
   const loaded: NamedReporter[] = [];
-  // In a sandbox, only the live updates of report.html run in this process.
+  // In a sandbox, the reporters run in the process outside.
   for (const name of new Set(names))
-    loaded.push({ name, reporter: outside.call ? (findReporter(name) ?? {}) : await loadReporter(name, folder) });
+    loaded.push({ name, reporter: outside.call ? {} : await loadReporter(name, folder) });
   return loaded;
 }
 
@@ -115,9 +114,10 @@ export const HTML_REPORTER_NAME = "html";
 
 /** Rewrites report.html for a run in progress, if the user wants that report. */
 export async function updateLiveHtmlReport(result: Result, options: ReportOptions): Promise<void> {
-  const { reporter } = options.reporters.find(({ name }) => name === HTML_REPORTER_NAME) ?? {};
+  if (!options.reporters.some(({ name }) => name === HTML_REPORTER_NAME)) return;
   try {
-    writeOutput((await reporter?.onResult?.(result, contextOf(options))) ?? {}, options.folder, () => {});
+    const reporter = await loadReporter(HTML_REPORTER_NAME, options.folder);
+    writeOutput((await reporter.onResult?.(result, contextOf(options))) ?? {}, options.folder, () => {});
   } catch {
     // Ignore a failed update of report.html. A persistent error is reported when the final report is written.
   }
@@ -157,6 +157,7 @@ function printWritten(
 }
 
 async function loadReporter(name: string, folder: string): Promise<Reporter<Result>> {
+  const { builtInReporters, findReporter } = await import("../../reports/registry.ts");
   const builtIn = findReporter(name);
   if (builtIn) return builtIn;
   const path = resolve(folder, name);

@@ -62,10 +62,12 @@ export async function resolveOutputOptions(
   const outFolder = resolveOptionPath(out, origins.out, context);
   // A sandbox is opened only after this check has passed outside, where the folder is real.
   if (!outside.call) refuseUnwritableFolder(outFolder);
+  // A dry run makes no report, so it loads the reporters only to validate those that the user has named.
+  const isUnused = values.dryRun === true && origins.reporter?.kind === "default";
   return {
     argv: redactSecretsIn(context.argv),
     outFolder,
-    reporters: await loadReporters(reporter, baseFolderOfOption(origins.reporter, context)),
+    reporters: isUnused ? [] : await loadReporters(reporter, baseFolderOfOption(origins.reporter, context)),
     json,
   };
 }

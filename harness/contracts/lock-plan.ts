@@ -228,6 +228,10 @@ export const findHotKeys = ({ load }: Pick<LockPlan, "load">): HotKeys | undefin
 export const hasRivalLoops = ({ load, workers }: Pick<LockPlan, "load" | "workers">): boolean =>
   load.kind === "max" && load.hotKeys !== undefined && workers * load.inFlight > load.hotKeys.count;
 
+export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
+  return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
+}
+
 /** The times of a plan that the run and the checks have a rule for. */
 const KNOWN_TIMES = new Set([
   "ttlMs",

@@ -9,7 +9,7 @@ import { registerSecret } from "./secrets.ts";
 export type RedisNodeAddress = Omit<LockNode, "localAddress"> & { path?: string };
 
 const SCHEMES = "redis://host:port/db, rediss://host:port/db (TLS) or unix:///path/to/socket?db=0";
-const DEFAULT_PORT = 6379;
+export const DEFAULT_REDIS_PORT = 6379;
 
 /**
  * Reads the address of a server: `redis://user:password@host:6379/3`, `rediss://`, `unix:///path?db=3`, `valkey://`.
@@ -76,7 +76,7 @@ function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): RedisNod
   const tls = hasTlsScheme || query.get("ssl") === "true" || query.get("tls") === "true";
   return {
     host: url.hostname.replace(/^\[|\]$/g, ""),
-    port: url.port === "" ? DEFAULT_PORT : Number(url.port),
+    port: url.port === "" ? DEFAULT_REDIS_PORT : Number(url.port),
     ...(tls ? { tls } : {}),
     ...(tls && /^(cert_)?none$/.test(query.get("ssl_cert_reqs") ?? "") ? { tlsSkipsVerification: true } : {}),
     ...login(url.username, url.password, refuse),

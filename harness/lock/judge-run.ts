@@ -1,5 +1,5 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
-import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
+import { findHotKeys, isPerformanceOnly, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
 import { BULLMQ_ATTEMPTS } from "../contracts/queue.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { formatNanoseconds } from "../core/words.ts";
@@ -24,7 +24,7 @@ import { computeLockOrBaselineMetrics } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 import { chooseDuplicateExample, countDuplicatesWithoutDoneCheck } from "./result/plain-handler.ts";
 import { collectRoundMeasurements } from "./result/round-facts.ts";
-import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
+import { decideRunStatus, duplicateRateBounds, statisticalPowerOf } from "./result/status.ts";
 import { listUnsettledWarnings } from "./unsettled-warnings.ts";
 
 /**

@@ -22,6 +22,13 @@ export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis 
   return client;
 }
 
+/** Creates a client that sends its commands even while the server is loading its data. */
+export function loadingClient(server: Pick<RedisOptions, "host" | "port" | "password">): Redis {
+  const client = new Redis({ ...server, enableReadyCheck: false, retryStrategy: () => 20, maxRetriesPerRequest: null });
+  client.on("error", () => {});
+  return client;
+}
+
 /** Whether the server answers a PING within `withinMs`. */
 export async function respondsToPing(client: Redis, withinMs: number): Promise<boolean> {
   const pong = client.ping().then(
@@ -29,14 +36,6 @@ export async function respondsToPing(client: Redis, withinMs: number): Promise<b
     () => false,
   );
   return awaitWithTimeout(withinMs, pong, () => false);
-}
-
-export async function roleOf(admin: Redis): Promise<"master" | "slave" | string> {
-  return readInfoField(await admin.info("replication"), "role") ?? "unknown";
-}
-
-export function readInfoField(info: string, name: string): string | undefined {
-  return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }
 
 /** Converts a RESP2 list of alternating names and values to an object. A RESP3 map is returned unchanged. */

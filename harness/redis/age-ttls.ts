@@ -1,7 +1,7 @@
 // Changes TTLs as if time had passed on a Redis server.
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import { roleOf } from "./admin-client.ts";
+import { roleOf } from "./server-info.ts";
 import type { RunningTopology } from "./topologies/topology.ts";
 
 /**

@@ -2,8 +2,8 @@ import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { RedisNodeAddress } from "../core/redis-url.ts";
-import { readInfoField, roleOf } from "./admin-client.ts";
 import type { RedisServer } from "./server.ts";
+import { readInfoField, roleOf } from "./server-info.ts";
 
 /** A handle through which faults control one Redis server of the run, which may be a replica. */
 export interface RedisNodeHandle {

@@ -3,7 +3,7 @@
 
 import type { Proportion } from "../statistics/intervals.ts";
 import { sum } from "../statistics/sums.ts";
-import { hasGrowingBacklog } from "./add-figures.ts";
+import { hasGrowingBacklog } from "./backlog.ts";
 import { capitalizeFirstWord } from "./causes.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
 

@@ -1,33 +1,13 @@
 import { flagName } from "../core/config/option.ts";
-import { hasGrowingBacklog, mergeRoundMetrics } from "./add-figures.ts";
+import { hasGrowingBacklog } from "./backlog.ts";
 import type { AssertionResult, ParameterSweep, SaturationPoint, SweepPoint } from "./lock-schema.ts";
 
 /** The flag of a swept option, such as `--clock-offset`. */
 export const flagOfSweep = (of: ParameterSweep["of"]): string => `--${flagName(of)}`;
 
-/** Merges sweep measurements that have the same lock and swept value, and sorts them by that value. */
-export function mergeSweepPoints(points: readonly SweepPoint[]): SweepPoint[] {
-  return [...Map.groupBy(points, ({ name, value }) => `${name}\n${value}`).values()]
-    .map((same) => {
-      const rounds = same.flatMap((point) => point.rounds);
-      return same.length === 1 ? same[0]! : { ...same[0]!, ...mergeRoundMetrics(rounds), rounds };
-    })
-    .sort((a, b) => a.value - b.value);
-}
-
 /** Groups sweep measurements by the name of their lock or baseline. */
 export const groupSweepPointsByLock = (points: readonly SweepPoint[]): Map<string, SweepPoint[]> =>
   Map.groupBy(points, ({ name }) => name);
-
-export function assembleSweep(of: ParameterSweep["of"], parts: readonly SweepPoint[]): ParameterSweep {
-  const points = mergeSweepPoints(parts);
-  if (of !== "rate") return { of, points };
-  return {
-    of,
-    points,
-    knees: [...groupSweepPointsByLock(points)].map(([arm, own]) => ({ arm, ...findSaturationPoint(own) })),
-  };
-}
 
 /** The first limit that a step did not keep, or did not provably keep. */
 export const findMissedLimit = ({ assertions = [] }: Pick<SweepPoint, "assertions">): AssertionResult | undefined =>

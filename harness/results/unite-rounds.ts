@@ -3,6 +3,7 @@ import { medianOf } from "../statistics/significance.ts";
 import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
 import { mergePropertyResults } from "../verdict/verdict.ts";
 import { assessStatisticalPower, mergeRoundMetrics } from "./add-figures.ts";
+import { assembleSweep } from "./assemble-sweep.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { mergeFindingLists } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
@@ -10,7 +11,6 @@ import { keepFirstFailurePerCause } from "./converge-causes.ts";
 import { type ConvergeCrdt, type ConvergeResult, mergeCrdtCoverage } from "./converge-schema.ts";
 import type { ArmResult, DuplicateRateBounds, LockResult, StatisticalPower, SweepPoint } from "./lock-schema.ts";
 import type { RunResult } from "./result-schema.ts";
-import { assembleSweep } from "./sweep.ts";
 
 /**
  * Makes one result from several runs of one configuration, with one round for each run. The base or head of

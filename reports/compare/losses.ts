@@ -1,8 +1,8 @@
 // Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing
 // nothing.
 
-import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import { COVERAGE_BESIDE_FINDINGS } from "../../harness/results/app-schema.ts";
+import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import {
   allLockMetrics,

@@ -1,4 +1,5 @@
-import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import { commandsPerJob } from "../../harness/results/add-figures.ts";
+import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";

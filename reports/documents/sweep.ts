@@ -1,4 +1,4 @@
-import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import {
   isSweptUnderFaults,
   type LockResult,

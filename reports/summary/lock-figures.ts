@@ -1,4 +1,4 @@
-import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
+import { hasGrowingBacklog } from "../../harness/results/backlog.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import {
   type ArmResult,

@@ -1,4 +1,5 @@
-import { lockOptionTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../harness/commands/config/option-tables.ts";
+import { makeLockRequest } from "../../harness/commands/lock/request.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../harness/core/config/option.ts";
 
 /** Plans `harness lock` with these options, without running it. */

@@ -1,8 +1,6 @@
-import { applyModeDefaults } from "../../commands/app/check.ts";
 import { addModeNotesToOptionHelp } from "../../commands/app/describe-modes.ts";
 import { APP_RUN_MODES, describeFlagsSelectingMode } from "../../commands/app/modes.ts";
-import { explainRejectedRun, prepareAppRun } from "../../commands/app/prepare.ts";
-import { appOptionTable } from "../../commands/app/request.ts";
+import { appOptionTable } from "../../commands/config/option-tables.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
@@ -62,9 +60,13 @@ export const command = defineCommand({
       does: "starts an API and three workers together",
     },
   ],
-  complete: (options) => applyModeDefaults(options).options,
+  async complete(options) {
+    const { applyModeDefaults } = await import("../../commands/app/check.ts");
+    return applyModeDefaults(options).options;
+  },
   async run({ options, file, positionals }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
+    const { explainRejectedRun, prepareAppRun } = await import("../../commands/app/prepare.ts");
     const { request, planText, record } = await prepareAppRun(options, positionals, context).catch(
       async (error: unknown) => {
         throw await explainRejectedRun(error, options, positionals, io);

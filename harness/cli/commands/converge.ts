@@ -1,4 +1,4 @@
-import { completeConvergeOptions, convergeOptionTable, makeConvergeRequest } from "../../commands/converge/request.ts";
+import { convergeOptionTable } from "../../commands/config/option-tables.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -16,8 +16,12 @@ export const command = defineCommand({
     },
     { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
   ],
-  complete: completeConvergeOptions,
+  async complete(options) {
+    const { completeConvergeOptions } = await import("../../commands/converge/request.ts");
+    return completeConvergeOptions(options);
+  },
   async run({ options, file }, io) {
+    const { makeConvergeRequest } = await import("../../commands/converge/request.ts");
     const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
       printPlan(serializePlan(request.plan), request.json, io);

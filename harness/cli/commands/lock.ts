@@ -1,11 +1,5 @@
-import { describeSweepPlan } from "../../../reports/summary/sweep.ts";
-import { listEffectiveLockOptions, lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
-import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
+import { lockOptionTable } from "../../commands/config/option-tables.ts";
 import { messageOf } from "../../core/errors.ts";
-import { faultRegistry } from "../../faults/registry.ts";
-import { describePlan } from "../../lock/plan/make-lock-plan.ts";
-import { formatSkippedTests } from "../../results/lock-tests.ts";
-import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
@@ -42,28 +36,24 @@ export const command = defineCommand({
       does: "prints the plan for your own faults, without running it",
     },
   ],
-  complete: (options, context) => listEffectiveLockOptions(options, { ...context, argv: [] }),
+  async complete(options, context) {
+    const { listEffectiveLockOptions } = await import("../../commands/lock/request.ts");
+    return listEffectiveLockOptions(options, { ...context, argv: [] });
+  },
   async run({ options, file }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
+    const { makeLockRequest } = await import("../../commands/lock/request.ts");
     const request = await makeLockRequest(options, context);
     for (const sentence of request.adjustments ?? []) io.progress.note(sentence);
     if (options.values.dryRun) {
-      io.stdout(
-        request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry, request.tests)}\n`,
-      );
-      // The JSON is exactly the plan that a run stores, so the skipped tests go to stderr.
-      const skipped = formatSkippedTests(request.tests);
-      if (request.json && skipped) io.stderr(`Skipped: ${skipped}.\n`);
-      if (request.parts)
-        io.stderr(
-          `This long run is split into ${request.parts.count} parts with different seeds. This is the first.\n`,
-        );
-      if (request.sweep) io.stderr(`${describeSweepPlan(request.sweep)}\n`);
+      const { printLockPlan } = await import("../lock-plan.ts");
+      await printLockPlan(request, io);
       return 0;
     }
     const { recordLockRun } = await import("../../commands/lock/run.ts");
     const { reportRun } = await import("../../commands/run.ts");
     const recorded = await recordLockRun(request, io).catch(async (error: unknown) => {
+      const { makeRequestWithoutRedis } = await import("../../commands/lock/without-redis.ts");
       const simulated = await makeRequestWithoutRedis(error, options, context);
       io.progress.note(`${messageOf(error)}\nThis run uses virtual time instead.`);
       return await recordLockRun(simulated, io);

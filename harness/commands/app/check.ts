@@ -2,20 +2,21 @@ import { randomInt } from "node:crypto";
 import { withOptionDefaults } from "../../core/config/option.ts";
 import { readEnvDefaults } from "../../core/env-defaults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
+import { DEFAULT_REDIS_PORT } from "../../core/redis-url.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { appOptions } from "../../jobs/options.ts";
-import { DEFAULT_REDIS_PORT } from "../../jobs/outages/servers.ts";
 import { isWorkerTest } from "../../jobs/plan-situations.ts";
 import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { OWN_STORES } from "../../service/providers/known-ports.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
+import { appOptionTable } from "../config/option-tables.ts";
 import type { CommandRequestContext } from "../request.ts";
 import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./contradictions.ts";
 import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
 import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
-import { type AppOptions, appOptionTable, type ValidatedAppCommand } from "./request.ts";
+import type { AppOptions, ValidatedAppCommand } from "./request.ts";
 
 /**
  * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode,

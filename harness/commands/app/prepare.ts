@@ -6,6 +6,7 @@ import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { isNetworkIsolated } from "../../sandbox/current.ts";
 import { type AppPlan, listSteppedFaults } from "../../service/plan.ts";
+import { appOptionTable } from "../config/option-tables.ts";
 import type { CommandIo } from "../io.ts";
 import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
@@ -14,13 +15,7 @@ import { validateAppOptions } from "./check.ts";
 import { NothingToCheckError } from "./contradictions.ts";
 import { type AppRunMode, chooseAppRunMode } from "./modes.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
-import {
-  type AppOptions,
-  appOptionTable,
-  formatProgramArguments,
-  makeAppRequest,
-  type ValidatedAppCommand,
-} from "./request.ts";
+import { type AppOptions, formatProgramArguments, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
 
 export interface PreparedAppRun extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;

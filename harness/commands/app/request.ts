@@ -1,30 +1,20 @@
 import { type ResolvedOptions, shellCommand } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import { appOptions } from "../../jobs/options.ts";
 import type { ExperimentOptions } from "../../jobs/outages/experiment.ts";
 import { expandAppFaults, makeFaultContext } from "../../jobs/outages/fault-language.ts";
 import { listSkippedTests } from "../../jobs/plan-situations.ts";
-import { virtualOptions } from "../../jobs/virtual/options.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { sandboxOptions } from "../../sandbox/options.ts";
 import type { AppPlan } from "../../service/plan.ts";
-import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
+import { appOptionTable } from "../config/option-tables.ts";
 import { readFaultOptions } from "../lock/request.ts";
 import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import type { AppRunMode } from "./modes.ts";
 import type { StoredAppArguments } from "./stored-options.ts";
 
-export const appOptionTable = {
-  ...appOptions,
-  ...virtualOptions,
-  ...sandboxOptions,
-  ...knownFindingsOptions,
-  ...commonOptions,
-} as const;
 export type AppOptions = ResolvedOptions<typeof appOptionTable>;
 
 /** A command line of `harness app` that its mode has accepted. */

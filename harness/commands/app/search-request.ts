@@ -2,10 +2,11 @@
 import { relative } from "node:path";
 import { chooseFaults } from "../../jobs/virtual/faults.ts";
 import { chooseJobOptions } from "../../service/queues/job-options.ts";
+import { appOptionTable } from "../config/option-tables.ts";
 import { resolveCommandOptions } from "../request.ts";
 import { findSimulation } from "../simulation/find.ts";
 import { readShardOption, type SimulationRequest } from "../simulation/request.ts";
-import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "./request.ts";
+import { formatProgramArguments, type ValidatedAppCommand } from "./request.ts";
 import { extractServiceOptions, parseServiceOptions } from "./virtual/read-options.ts";
 
 const DEFAULT_TIME_MS = 10_000;

@@ -15,7 +15,7 @@ import type { RunResult } from "../../results/result-schema.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
-import { parseWorkloadText } from "../workloads.ts";
+import { parseWorkloadText } from "../workload-text.ts";
 import type { ComparedCommandName, ComparisonSide } from "./pairs.ts";
 import type { CompareRequest, InterleavedCompareRequest } from "./run.ts";
 

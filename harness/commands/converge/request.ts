@@ -3,7 +3,7 @@ import { isAbsolute, relative } from "node:path";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { GENERATOR } from "../../converge/generator.ts";
-import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
+import { convergeDefaults } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import {
   flagName,
@@ -16,20 +16,12 @@ import {
 import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { refuseForeignFile } from "../../core/own-file.ts";
-import { sandboxOptions } from "../../sandbox/options.ts";
-import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
+import { convergeOptionTable } from "../config/option-tables.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import { findWorkload, rejectUnloadableModule } from "../workloads.ts";
 import { checkTestFileCreatable, userModulePath } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
-
-export const convergeOptionTable = {
-  ...convergeOptions,
-  ...sandboxOptions,
-  ...knownFindingsOptions,
-  ...commonOptions,
-} as const;
 
 type ConvergeFlags = ResolvedOptions<typeof convergeOptionTable>;
 

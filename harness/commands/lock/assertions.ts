@@ -1,5 +1,6 @@
 // Refuses a limit of `--assert` on a figure that the run will not measure, before the run starts.
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
@@ -8,7 +9,6 @@ import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { isFailover } from "../../lock/checks/failover.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
-import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { lockMetrics } from "../../results/lock-metrics.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
 

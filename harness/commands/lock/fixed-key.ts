@@ -3,7 +3,8 @@
 import { invalidOptionsError } from "../../core/errors.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
-import { applyCallOptionToLocks, parseWorkloadText } from "../workloads.ts";
+import { parseWorkloadText } from "../workload-text.ts";
+import { applyCallOptionToLocks } from "../workloads.ts";
 
 interface Options {
   values: LockOptionValues;

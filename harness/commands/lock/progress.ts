@@ -1,7 +1,7 @@
 import { lockOrBaselineTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
-import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { JournalFollower } from "../../lock/run/live-figures.ts";
 import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
 import type { LockRunProgress } from "../../lock/run/run.ts";

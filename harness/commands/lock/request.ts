@@ -3,7 +3,7 @@ import { basename, relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
-import { hasRivalLoops } from "../../contracts/lock-plan.ts";
+import { hasRivalLoops, isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { isSetByUser, type ResolvedOptions, withOptionDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
@@ -33,7 +33,6 @@ import {
   chooseSweepDefaults,
   hasHotKeys,
   type LockOptionValues,
-  lockOptions,
   optionsForSweepStep,
   rejectConflictingOptions,
 } from "../../lock/options.ts";
@@ -43,17 +42,15 @@ import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, longestJobMs, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { defaultClaimIntervalMs, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
-import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import { chooseTtlSweepDefaults, listCandidateTtlsMs } from "../../lock/sweep/ttl.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { LockTest } from "../../results/lock-tests.ts";
-import { sandboxOptions } from "../../sandbox/options.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import type { Warning } from "../../verdict/warnings.ts";
-import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
+import { lockOptionTable } from "../config/option-tables.ts";
 import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import {
   applyCallOptionToLocks,
@@ -104,13 +101,6 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
-
-export const lockOptionTable = {
-  ...lockOptions,
-  ...sandboxOptions,
-  ...knownFindingsOptions,
-  ...commonOptions,
-} as const;
 
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 

@@ -10,7 +10,9 @@ import { judgeSweep, judgeSweepStep } from "../../lock/assertions/of-sweep.ts";
 import { MAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
 import { nextSweepStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
-import { hasGrowingBacklog, mergeRoundMetrics } from "../../results/add-figures.ts";
+import { mergeRoundMetrics } from "../../results/add-figures.ts";
+import { assembleSweep, mergeSweepPoints } from "../../results/assemble-sweep.ts";
+import { hasGrowingBacklog } from "../../results/backlog.ts";
 import { mergeFindingLists } from "../../results/causes.ts";
 import {
   type ChosenTtl,
@@ -20,7 +22,7 @@ import {
   type SweepPoint,
 } from "../../results/lock-schema.ts";
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
-import { assembleSweep, findMissedLimit, groupSweepPointsByLock, mergeSweepPoints } from "../../results/sweep.ts";
+import { findMissedLimit, groupSweepPointsByLock } from "../../results/sweep.ts";
 import { findShortestSafeTtlMs, ignoresTtl } from "../../results/ttl.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";

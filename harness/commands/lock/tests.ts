@@ -2,11 +2,11 @@
 // is shown by the verdict, `--dry-run` and `result.json`. Options for faults and load have no row: they only tune the
 // rounds.
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isPerformanceOnly } from "../../contracts/lock-plan.ts";
 import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
-import { isPerformanceOnly } from "../../lock/result/status.ts";
 import { isSweptUnderFaults } from "../../results/lock-schema.ts";
 import { LOCK_TESTS, type LockTest, type LockTestName, OPTIONAL_LOCK_TESTS } from "../../results/lock-tests.ts";
 

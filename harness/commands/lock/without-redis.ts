@@ -1,8 +1,9 @@
 import { isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
 import { HarnessError } from "../../core/errors.ts";
+import type { lockOptionTable } from "../config/option-tables.ts";
 import type { CommandRequestContext } from "../request.ts";
 import type { LockRequest } from "./request.ts";
-import { type lockOptionTable, makeLockRequest } from "./request.ts";
+import { makeLockRequest } from "./request.ts";
 
 /**
  * Builds the same request for virtual time, as a fallback when no Redis is available.

@@ -11,9 +11,9 @@ import { type AppPlan, appPlanSchema } from "../../service/plan.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
 import { chooseAppRunMode } from "../app/modes.ts";
 import { prepareAppRun } from "../app/prepare.ts";
-import { appOptionTable } from "../app/request.ts";
 import type { StoredAppArguments } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
+import { appOptionTable } from "../config/option-tables.ts";
 import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
 

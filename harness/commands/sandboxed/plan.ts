@@ -26,7 +26,7 @@ import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts"
 import type { CommandRequestContext } from "../request.ts";
 import { isBuiltInSimulation } from "../simulation/find.ts";
 import { findRunFolder } from "../stored-run.ts";
-import { parseWorkloadText } from "../workloads.ts";
+import { parseWorkloadText } from "../workload-text.ts";
 import type { SandboxedWork } from "./run.ts";
 
 /** A command with its resolved options. */

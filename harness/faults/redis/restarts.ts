@@ -2,10 +2,10 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Redis } from "ioredis";
+import type { Redis } from "ioredis";
 import type { FaultEffects, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
-import { roleOf } from "../../redis/admin-client.ts";
 import type { RedisServer } from "../../redis/server.ts";
+import { roleOf } from "../../redis/server-info.ts";
 import { nowNs, type SystemUnderTest } from "../fault.ts";
 import {
   ownServers,
@@ -227,15 +227,9 @@ async function removeFiller(server: RedisServer, keys: number): Promise<void> {
 
 /** Waits until the server replies with -LOADING. Returns a client that can send commands while the server loads. */
 async function untilLoading({ name, host, port, admin }: RedisServer): Promise<Redis> {
-  const client = new Redis({
-    host,
-    port,
-    password: admin.options.password,
-    enableReadyCheck: false,
-    retryStrategy: () => 20,
-    maxRetriesPerRequest: null,
-  });
-  client.on("error", () => {});
+  // Most commands load the registry of faults, but only a run needs ioredis.
+  const { loadingClient } = await import("../../redis/admin-client.ts");
+  const client = loadingClient({ host, port, password: admin.options.password });
   const deadline = performance.now() + LOADING_LIMIT_MS;
   while (performance.now() < deadline) {
     const answer = await client.get(FILLER).catch(String);

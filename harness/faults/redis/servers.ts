@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
-import { readInfoField } from "../../redis/admin-client.ts";
 import { isVersionAtLeast } from "../../redis/find-system.ts";
 import type { RedisServer } from "../../redis/server.ts";
+import { readInfoField } from "../../redis/server-info.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 
 /**

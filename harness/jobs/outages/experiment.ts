@@ -1,5 +1,6 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
+import { DEFAULT_REDIS_PORT } from "../../core/redis-url.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
 import type { AppResult } from "../../results/app-schema.ts";
@@ -22,7 +23,6 @@ import type { RoundSpec } from "./real-testbed.ts";
 import { playRound } from "./round.ts";
 import { explainSequentialRerun, RoundQueue } from "./round-queue.ts";
 import type { RoundOptions, RoundPhase } from "./round-resources.ts";
-import { DEFAULT_REDIS_PORT } from "./servers.ts";
 import { findSourceLines, learnJobCalls } from "./side-rounds.ts";
 import { makeFaultRound, userFaultsRound } from "./steps.ts";
 

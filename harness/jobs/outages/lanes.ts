@@ -2,13 +2,14 @@
 // several sets allow parallel tests.
 
 import { reservePort } from "../../core/ports.ts";
+import { DEFAULT_REDIS_PORT } from "../../core/redis-url.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { isInPrivateNetwork } from "../../sandbox/current.ts";
 import { findTimetable } from "../../service/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
 import type { Outside } from "./outside.ts";
 import type { RoundOptions } from "./round-resources.ts";
-import { type AppServerOptions, DEFAULT_REDIS_PORT, openAppServers } from "./servers.ts";
+import { type AppServerOptions, openAppServers } from "./servers.ts";
 
 /**
  * The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them.

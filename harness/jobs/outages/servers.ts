@@ -3,6 +3,7 @@ import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { isPortFree } from "../../core/ports.ts";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
+import { DEFAULT_REDIS_PORT } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
@@ -12,9 +13,10 @@ import { canBindAddresses, sourceAddress } from "../../faults/proxy/sources.ts";
 import { commandsOfFaults } from "../../faults/registry.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
-import { adminClient, roleOf } from "../../redis/admin-client.ts";
+import { adminClient } from "../../redis/admin-client.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../../redis/node-handle.ts";
+import { roleOf } from "../../redis/server-info.ts";
 import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
@@ -293,8 +295,6 @@ async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> 
   const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));
   return running.filter((_, index) => roles[index] === "master");
 }
-
-export const DEFAULT_REDIS_PORT = 6_379;
 
 /**
  * Whether the user's `--redis` server is localhost:6379. If so, a program with that hard-coded address is already using

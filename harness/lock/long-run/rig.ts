@@ -8,7 +8,7 @@ import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
-import { readInfoField } from "../../redis/admin-client.ts";
+import { readInfoField } from "../../redis/server-info.ts";
 import type { BenchmarkCrash, MemoryUse } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 import { externalKillError } from "../messages.ts";

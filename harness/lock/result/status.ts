@@ -1,4 +1,4 @@
-import { findHotKeys, type LockPlan } from "../../contracts/lock-plan.ts";
+import { findHotKeys, isPerformanceOnly, type LockPlan } from "../../contracts/lock-plan.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, isInterruptingFault, overlapsInterval } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
@@ -132,10 +132,6 @@ function passedReason({ plan, arms, bounds }: RunStatusInput): string {
   }
   const windows = Math.min(...bounds.map(({ faultWindows }) => faultWindows.n));
   return `No violation was found in ${formatCountWithNoun(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
-}
-
-export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
-  return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
 }
 
 /** Measures the test's power from the baseline: how many jobs ran twice concurrently, and during how many faults. */

@@ -3,11 +3,11 @@ import type { Redis } from "ioredis";
 import { numbered } from "../../contracts/fault.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { freePort } from "../../core/ports.ts";
-import { readInfoField } from "../admin-client.ts";
 import { SLOTS } from "../cluster-slots.ts";
 import { isVersionAtLeast } from "../find-system.ts";
 import { ownedNode, type RedisNodeHandle, waitForReplicaSync } from "../node-handle.ts";
 import { startRedisServer } from "../server.ts";
+import { readInfoField } from "../server-info.ts";
 import {
   firstUnplannedExit,
   type RunningTopology,

@@ -2,11 +2,12 @@ import { Redis } from "ioredis";
 import { ioredisOptions } from "../../contracts/lock-adapter.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { printableAddress, type RedisNodeAddress } from "../../core/redis-url.ts";
-import { adminClient, readInfoField } from "../admin-client.ts";
+import { adminClient } from "../admin-client.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
 import { watchServer } from "../monitor.ts";
 import { externalNode, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
+import { readInfoField } from "../server-info.ts";
 import type { RunningTopology } from "./topology.ts";
 
 const UNKNOWN_VERSION = "unknown";

@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { numbered } from "../../contracts/fault.ts";
-import { pairsToObject, roleOf } from "../admin-client.ts";
+import { pairsToObject } from "../admin-client.ts";
 import { arrangeReplication, type RedisNodeHandle, waitForReplicaSync } from "../node-handle.ts";
 import { type RedisServer, startRedisServer } from "../server.ts";
+import { roleOf } from "../server-info.ts";
 import {
   type Failover,
   firstUnplannedExit,

@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
 import { freePort } from "../../core/ports.ts";
+import { DEFAULT_REDIS_PORT } from "../../core/redis-url.ts";
 import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
@@ -70,8 +71,6 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
  * connection to the server.
  */
 export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteConnection) => ByteConnection;
-
-const DEFAULT_REDIS_PORT = 6_379;
 
 export class Deployment {
   readonly traffic = new TrafficProxy();

@@ -1,6 +1,6 @@
 import { scaleLinear, scaleLog } from "d3-scale";
 import { line } from "d3-shape";
-import { hasGrowingBacklog } from "../../../harness/results/add-figures.ts";
+import { hasGrowingBacklog } from "../../../harness/results/backlog.ts";
 import type { SweepPoint, SweptOption } from "../../../harness/results/lock-schema.ts";
 import { formatNumber } from "../../format.ts";
 import {

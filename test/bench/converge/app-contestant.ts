@@ -23,7 +23,8 @@ const maxEvents = Number(events);
 const adapter = (await loadAdapter({ name: "board", path }, !isBare)) as PreparedAdapter;
 const application = adapter.application!;
 application.profile = await profileApplication(adapter, undefined);
-const { definition, transfer } = application;
+// The bare loop runs outside any replica, so it uses the definition that Node has loaded once.
+const { definition, transfer } = application.withSharedModules ?? application;
 const runner = new Runner(adapter, { regions: 3, maxEvents });
 const generator = new Generator({
   seed: 1,
@@ -34,7 +35,7 @@ const generator = new Generator({
   regions: [3],
 });
 const recordings: RecordedStep[][] = [];
-for (let index = 0; index < SCHEDULES; index++) {
+for (let index = 0; isBare && index < SCHEDULES; index++) {
   recordings.push([]);
   await runner.run(generator.generate(index), false, { stepLog: new StepLog(), recorded: recordings[index]! });
 }

@@ -3,9 +3,13 @@
 import { resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { prepareAppRun } from "../../../harness/commands/app/prepare.ts";
-import { appOptionTable } from "../../../harness/commands/app/request.ts";
-import { convergeOptionTable, makeConvergeRequest } from "../../../harness/commands/converge/request.ts";
-import { lockOptionTable, makeLockRequest } from "../../../harness/commands/lock/request.ts";
+import {
+  appOptionTable,
+  convergeOptionTable,
+  lockOptionTable,
+} from "../../../harness/commands/config/option-tables.ts";
+import { makeConvergeRequest } from "../../../harness/commands/converge/request.ts";
+import { makeLockRequest } from "../../../harness/commands/lock/request.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../harness/core/config/option.ts";
 import { DEFAULT_FAULTS } from "../../../harness/jobs/situations.ts";
 import { listOptionSamples } from "../../support/option-samples.ts";

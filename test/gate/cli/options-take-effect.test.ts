@@ -4,15 +4,19 @@ import { describe, expect, test } from "vitest";
 import { commandIndex } from "../../../harness/cli/commands/index.ts";
 import { parseArgv } from "../../../harness/cli/parse-argv.ts";
 import { prepareAppRun } from "../../../harness/commands/app/prepare.ts";
-import { appOptionTable } from "../../../harness/commands/app/request.ts";
 import {
   compareOptionTable,
   makeCompareRequest,
   makeInterleavedCompareRequest,
 } from "../../../harness/commands/compare/request.ts";
-import { convergeOptionTable, makeConvergeRequest } from "../../../harness/commands/converge/request.ts";
+import {
+  appOptionTable,
+  convergeOptionTable,
+  lockOptionTable,
+} from "../../../harness/commands/config/option-tables.ts";
+import { makeConvergeRequest } from "../../../harness/commands/converge/request.ts";
 import { exploreOptionTable, makeExploreRequest } from "../../../harness/commands/explore/explore.ts";
-import { lockOptionTable, makeLockRequest } from "../../../harness/commands/lock/request.ts";
+import { makeLockRequest } from "../../../harness/commands/lock/request.ts";
 import { makeMatrixRequest, matrixOptionTable } from "../../../harness/commands/matrix/matrix.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../harness/core/config/option.ts";
 import { UsageError } from "../../../harness/core/errors.ts";

@@ -7,9 +7,10 @@ import {
   readConfigFile,
   warnOfMisnamedConfigFiles,
 } from "../../../harness/commands/config/config-file.ts";
-import { lockOptionTable, makeLockRequest } from "../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../harness/commands/config/option-tables.ts";
+import { makeLockRequest } from "../../../harness/commands/lock/request.ts";
 import { isSimulationCounterexample, readCounterexample } from "../../../harness/commands/simulation/counterexample.ts";
-import { parseWorkloadText } from "../../../harness/commands/workloads.ts";
+import { parseWorkloadText } from "../../../harness/commands/workload-text.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../harness/core/config/option.ts";
 import { parseRate } from "../../../harness/core/config/units.ts";
 import { findEnvFiles } from "../../../harness/core/env-files.ts";

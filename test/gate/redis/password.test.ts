@@ -1,6 +1,7 @@
 import { Redis } from "ioredis";
 import { expect, onTestFinished } from "vitest";
-import { lockOptionTable, makeLockRequest } from "../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../harness/commands/config/option-tables.ts";
+import { makeLockRequest } from "../../../harness/commands/lock/request.ts";
 import { resolveOptions } from "../../../harness/core/config/option.ts";
 import { makeSupervisedTempFolder, startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { startRunServers } from "../../../harness/lock/run/run-servers.ts";

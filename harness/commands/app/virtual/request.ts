@@ -3,8 +3,9 @@ import { REAL_RUN_ONLY_FAULTS } from "../../../jobs/virtual/faults.ts";
 import { requireDeclarations, requireObservedEffects } from "../../../service/assumptions.ts";
 import { listUnseenWork } from "../../../service/plan.ts";
 import { listAssumedRetries } from "../../../service/queues/job-options.ts";
+import { appOptionTable } from "../../config/option-tables.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
-import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
+import { formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
 import { makeAppFaultSearchRequest } from "../search-request.ts";
 
 const ON_BOTH_TESTBEDS = Object.fromEntries(

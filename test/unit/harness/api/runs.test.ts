@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { resolveCall } from "../../../../harness/api/code-options.ts";
 import { compare, converge, type LockRunOptions, replay, runLock, runMatrix } from "../../../../harness/api/runs.ts";
-import { lockOptionTable } from "../../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../../harness/commands/config/option-tables.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const resolveLock = (given: LockRunOptions, cwd = "/") =>

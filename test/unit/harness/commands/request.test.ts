@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { lockOptionTable } from "../../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../../harness/commands/config/option-tables.ts";
 import {
   optionSourceFromEnv,
   optionSourceFromFlags,

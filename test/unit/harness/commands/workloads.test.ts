@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { findWorkload, parseWorkloadText } from "../../../../harness/commands/workloads.ts";
+import { parseWorkloadText } from "../../../../harness/commands/workload-text.ts";
+import { findWorkload } from "../../../../harness/commands/workloads.ts";
 
 test.each([
   ["set-nx", { place: "set-nx", isFile: false, options: {} }],

@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { readInfoField } from "../../../../harness/redis/admin-client.ts";
+import { readInfoField } from "../../../../harness/redis/server-info.ts";
 
 it("readInfoField reads a Redis INFO field by its exact name", () => {
   const info = "# Replication\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nslave0:ip=1,port=2\r\nempty:\r\n";

@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
-import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
+import { appOptionTable } from "../../../../../harness/commands/config/option-tables.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { REAL_RUN_FAULTS } from "../../../../../harness/jobs/situations.ts";
 import { WORKER_FAULTS } from "../../../../../harness/service/plan.ts";

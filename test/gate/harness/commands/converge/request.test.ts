@@ -2,7 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { convergeOptionTable, makeConvergeRequest } from "../../../../../harness/commands/converge/request.ts";
+import { convergeOptionTable } from "../../../../../harness/commands/config/option-tables.ts";
+import { makeConvergeRequest } from "../../../../../harness/commands/converge/request.ts";
 import { type OptionSource, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
 /** Builds a converge request from command-line flags and configuration file options. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { validateAppOptions } from "../../../../../harness/commands/app/check.ts";
-import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
+import { appOptionTable } from "../../../../../harness/commands/config/option-tables.ts";
 import { optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
 test("harness app --virtual rejects a program that does not run on Node", async () => {

@@ -1,6 +1,7 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { lockOptionTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../../../harness/commands/config/option-tables.ts";
+import { makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
 import { type OptionSource, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { orderArmRounds } from "../../../../../harness/lock/run/planned-rounds.ts";
 

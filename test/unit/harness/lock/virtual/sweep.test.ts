@@ -9,7 +9,7 @@ await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
 const { assembleLockResult } = await import("../../../../../harness/lock/judge-run.ts");
 const { nextSweepStep, shortestRoundMs } = await import("../../../../../harness/lock/sweep/steps.ts");
-const { assembleSweep } = await import("../../../../../harness/results/sweep.ts");
+const { assembleSweep } = await import("../../../../../harness/results/assemble-sweep.ts");
 const { compareResults } = await import("../../../../../reports/compare/compare.ts");
 const { buildReportDocument } = await import("../../../../../reports/documents/registry.ts");
 const { lockRunHeadline } = await import("../../../../../reports/summary/lock.ts");
