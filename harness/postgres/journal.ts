@@ -121,13 +121,21 @@ create index on ${own}checkpoints (number);
 ${noteChange(own)} ${watchTables(own)} ${applyChanges(own)} ${restore(own)}
 select ${own}watch_tables(${leastRows}, false);`;
 
+const REPORTED_NAME = "coalesce(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, t)";
+
+/** `offset 0` keeps the planner from resolving the name once for each row, instead of once for each table. */
+const listMatchingTables = (own: string): string =>
+  `select t from (select distinct t from ${own}journal offset 0) changed where ${REPORTED_NAME} ~ $1`;
+
 /**
  * SQL that lists the rows added (`n` > 0) or removed (`n` < 0) since the checkpoint, as JSON. A partition's rows are
  * listed under its parent table.
+ * @param isFiltered whether only the tables are listed whose names match the regular expression in $1
  */
-export const readChanges = (own = IN_OWN_SCHEMA): string => `
-select coalesce(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, t) as name, row_json as row, sum(sign)::int as n
-  from ${own}journal group by t, row_json having sum(sign) <> 0 order by 1, row_json`;
+export const readChanges = (own = IN_OWN_SCHEMA, isFiltered = false): string => `
+select ${REPORTED_NAME} as name, row_json as row, sum(sign)::int as n from ${own}journal
+  ${isFiltered ? `where t = any(array(${listMatchingTables(own)}))` : ""}
+  group by t, row_json having sum(sign) <> 0 order by 1, row_json`;
 
 /**
  * The size from which a simulation journals a table. Smaller tables are copied and refilled, which also reproduces

@@ -19,8 +19,36 @@ for db = 0, 15 do
 end
 return all`;
 
-export async function listKeyCopies(redis: Redis): Promise<KeyCopies> {
-  const rows = (await redis.callBuffer("EVAL", COPY_KEYS, 0)) as [number, Buffer, number, Buffer][];
+const COPY_KEY_FAMILIES = `local keys, markers, prefixes, all = {}, {}, {}, {}
+for _, marker in ipairs(ARGV) do markers[marker] = true end
+for db = 0, 15 do
+  redis.call("SELECT", db)
+  keys[db] = redis.call("KEYS", "*")
+  for _, key in ipairs(keys[db]) do
+    local prefix, last = key:match("^(.*:)(.*)$")
+    if markers[last] then prefixes[prefix] = true end
+  end
+end
+for db = 0, 15 do
+  redis.call("SELECT", db)
+  for _, key in ipairs(keys[db]) do
+    for colon in key:gmatch("():") do
+      if prefixes[key:sub(1, colon)] then
+        all[#all + 1] = { db, key, redis.call("PTTL", key), redis.call("DUMP", key) }
+        break
+      end
+    end
+  end
+end
+return all`;
+
+/**
+ * Copies all keys in one atomic step.
+ * @param markers if given, only the keys with a prefix such as `a:b:` are copied, for which a key `a:b:MARKER` exists
+ */
+export async function listKeyCopies(redis: Redis, markers?: readonly string[]): Promise<KeyCopies> {
+  const script = markers ? COPY_KEY_FAMILIES : COPY_KEYS;
+  const rows = (await redis.callBuffer("EVAL", script, 0, ...(markers ?? []))) as [number, Buffer, number, Buffer][];
   return new Map(rows.map(([db, key, ttlMs, dump]) => [`${db} ${key.toString("latin1")}`, { db, key, ttlMs, dump }]));
 }
 
@@ -36,15 +64,17 @@ const isSameData = (one: KeyCopies, other: KeyCopies): boolean =>
 /**
  * Copies the keys, and runs `read`. `read` may take several round trips, so it is repeated if a client wrote meanwhile.
  * If the writes never stop, the last attempt is returned, and its keys and values may disagree.
+ * @param markers selects keys, as in `listKeyCopies`
  */
 export async function readWithKeyCopies<Values>(
   redis: Redis,
   read: () => Promise<Values>,
+  markers?: readonly string[],
 ): Promise<{ keys: KeyCopies; values: Values }> {
-  let keys = await listKeyCopies(redis);
+  let keys = await listKeyCopies(redis, markers);
   for (let reads = 1; ; reads++) {
     const values = await read();
-    const after = await listKeyCopies(redis);
+    const after = await listKeyCopies(redis, markers);
     if (reads === MAX_READS || isSameData(keys, after)) return { keys, values };
     keys = after;
   }

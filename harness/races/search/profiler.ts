@@ -324,7 +324,7 @@ export class Profiler {
     const changes = findDifferences(alone[0]!, none[0]!, masks);
     // Also count every table that changed as written, because cascades and triggers write tables that no statement
     // names.
-    const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableId(table));
+    const writes = [...new Set(changes.filter(({ source }) => source === "rows").map(({ table }) => toTableId(table)))];
     this.writes.push(...writes);
     // Keep only the commands that the action sends every time. Its first call also fills caches and opens connections,
     // which later calls do not.
@@ -333,6 +333,7 @@ export class Profiler {
     const commands = warm ? profiled.commands.filter(comesAgain) : profiled.commands;
     const { job } = profiled.timing;
     const ofJob = commands.filter(({ isAfterWork, kind }) => !isAfterWork && !this.idle.kinds.includes(kind));
+    const tablesWithLosses = new Set(changes.filter(({ isExtra }) => !isExtra).map(({ table }) => table));
     const profile = {
       ...profiled,
       commands,
@@ -341,9 +342,7 @@ export class Profiler {
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,
       changedRowCount: countChangedRows(changes),
-      additions: changes
-        .filter(({ table }) => !changes.some((other) => other.table === table && !other.isExtra))
-        .map(({ table }) => table),
+      additions: changes.map(({ table }) => table).filter((table) => !tablesWithLosses.has(table)),
       reads: [none[0]!, alone[0]!].flatMap(({ tables }) => tables.observe?.rows ?? []),
       hasEffect:
         changes.length > 0 ||

@@ -38,7 +38,7 @@ export async function judgeConsecutiveJobs(profiler: Profiler, seen: Outcome): P
   const ofSecond = findDifferences(second, first, masks);
   const changed = findDifferences(seen, first, masks).map(({ table }) => table);
   const [own = [], other = []] = outline.actions.map((action) => profiles.get(action)!.additions);
-  const hasSharedRow = own.some(
+  const hasSharedRow = [...new Set(own)].some(
     (table) =>
       first.tables[table]?.source === "rows" && other.includes(table) && !ofSecond.some((row) => row.table === table),
   );

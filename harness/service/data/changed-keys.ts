@@ -10,14 +10,16 @@ import { parseBody, type Tables, toKeyTableName } from "./outcome.ts";
 /**
  * Reads the added, changed and deleted Redis keys, grouped by key pattern.
  * @param leastTtlMs keys with a shorter TTL are skipped as caches, locks or rate limiters
+ * @param markers selects keys, as in `listKeyCopies`
  */
 export async function readChangedKeys(
   redis: Redis,
   before: KeyCopies,
   subjects: readonly string[],
   leastTtlMs = Number.POSITIVE_INFINITY,
+  markers?: readonly string[],
 ): Promise<Tables> {
-  const now = await listKeyCopies(redis);
+  const now = await listKeyCopies(redis, markers);
   const changed = [...new Map([...before, ...now])].flatMap(([id, copy]) => {
     const [was, is] = [before.get(id), now.get(id)];
     if ((copy.ttlMs > 0 && copy.ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) return [];

@@ -146,8 +146,9 @@ export class Databases {
     return { tables: tables.flat(), databases: lost.map(([, name]) => name) };
   }
 
-  async readChanges(): Promise<Tables> {
-    return Object.assign({}, ...(await this.inEachDatabase((database) => database.readChanges())));
+  /** @param names a regular expression of PostgreSQL that selects tables. Default: all */
+  async readChanges(names?: string): Promise<Tables> {
+    return Object.assign({}, ...(await this.inEachDatabase((database) => database.readChanges(names))));
   }
 
   readChangedKeys({ keys }: Checkpoint, subjects: readonly string[], leastTtlMs?: number): Promise<Tables> {

@@ -91,9 +91,18 @@ export async function readWholeTables(client: Client, listed: readonly TableSche
   );
 }
 
-/** Reads the rows that have changed since the checkpoint, from the change journal that Holdfast's triggers write. */
-export async function readChangedRows(client: Client, listed: readonly TableSchema[], own?: string): Promise<Tables> {
-  const changes = await client.query<{ name: string; row: string; n: number }>(readChanges(own));
+/**
+ * Reads the rows that have changed since the checkpoint, from the change journal that Holdfast's triggers write.
+ * @param names a regular expression of PostgreSQL that selects tables. Default: all
+ */
+export async function readChangedRows(
+  client: Client,
+  listed: readonly TableSchema[],
+  own?: string,
+  names?: string,
+): Promise<Tables> {
+  const query = readChanges(own, Boolean(names));
+  const changes = await client.query<{ name: string; row: string; n: number }>(query, names ? [names] : undefined);
   const tables: Tables = {};
   for (const { name, row: text, n } of changes.rows) {
     const row = registerDataSecrets(parseJsonLossless(text)) as Row;

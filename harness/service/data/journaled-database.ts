@@ -121,8 +121,8 @@ export class JournaledDatabase {
     return [...unequal].map((name) => this.prefix + name.replaceAll('"', ""));
   }
 
-  async readChanges(): Promise<Tables> {
-    const read = () => readChangedRows(this.connection, this.tables, JOURNAL_PREFIX);
+  async readChanges(names?: string): Promise<Tables> {
+    const read = () => readChangedRows(this.connection, this.tables, JOURNAL_PREFIX, names);
     const tables = await read();
     if (Object.values(tables).every(({ links }) => links)) return this.addPrefix(tables);
     this.tables = await listTables(this.connection);

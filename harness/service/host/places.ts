@@ -68,12 +68,15 @@ export class SourceLineFinder {
    */
   async finish(commands: readonly ProxiedCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
-    const unused = new Set(all);
+    const unused = Map.groupBy(all, ({ sender, kind }) => `${sender} ${kind}`);
+    const agreed = new Map(
+      [...Map.groupBy(all, ({ kind }) => kind)]
+        .filter(([, alike]) => alike.every(({ place }) => place === alike[0]!.place))
+        .map(([kind, alike]) => [kind, alike[0]]),
+    );
     for (const { sender, plainKind, sql, entries } of commands) {
-      const alike = all.filter(({ kind }) => kind === plainKind);
-      const own = alike.find((command) => command.sender === sender && unused.delete(command));
-      const isUnambiguous = alike.every(({ place }) => place === alike[0]!.place);
-      const { place = readSourceLineFromSql(sql, cwd), caller } = own ?? (isUnambiguous ? alike[0] : undefined) ?? {};
+      const found = unused.get(`${sender} ${plainKind}`)?.shift() ?? agreed.get(plainKind);
+      const { place = readSourceLineFromSql(sql, cwd), caller } = found ?? {};
       for (const entry of entries) Object.assign(entry, { place, caller });
     }
   }

@@ -11,6 +11,9 @@ export interface BullQueue {
 
 const listNames = (keys: KeyCopies): string[] => [...keys.values()].map(({ key }) => String(key));
 
+/** The ends of the keys by which `listBullQueues` finds a queue. */
+export const BULL_QUEUE_MARKERS = ["stalled-check", "id"];
+
 /**
  * A queue shows itself by its worker's check for stalled jobs or, once it has had a job, by its counter and its events.
  */

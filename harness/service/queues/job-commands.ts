@@ -72,17 +72,20 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
     return job.library !== undefined && [...reads, ...writes].every((subject) => queueTables.includes(subject));
   }
   const steps: Command[] = [];
+  const stepNames = new Set<string>();
   for (const command of commands.filter(({ at }) => job.groups.includes(at.process))) {
     const { sql, reads, writes, isWrite, at } = command;
     // A COMMIT belongs to the job's own code, and not to the queue library, only if the preceding statement does.
-    const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
+    const isOwnCommit = () => isWrite && stepNames.values().some((name) => at.command.endsWith(` after ${name}`));
     const isStep =
       sql === undefined
         ? !isQueueCommand(command, job) || addsJob(command)
         : reads.length + writes.length > 0
           ? !isBookkeeping(command)
-          : isOwnCommit;
-    if (isStep) steps.push(command);
+          : isOwnCommit();
+    if (!isStep) continue;
+    steps.push(command);
+    stepNames.add(at.command);
   }
   return steps;
 }

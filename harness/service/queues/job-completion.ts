@@ -12,6 +12,7 @@ import {
   isBrieflyDelayed,
   isRunning,
   listKnownJobs,
+  readJobData,
   readKnownJobs,
   readQueueData,
 } from "./known-jobs.ts";
@@ -141,13 +142,16 @@ export class JobCompletionDetector {
     const { data, waits } = this.parts;
     const awaited = new Set<string>();
     return async () => {
-      const now = await readQueueData(data, new Map());
+      const ofQueues = await readJobData(data, new Map());
+      const hasDelay = listKnownJobs(ofQueues).some((job) => isBrieflyDelayed(job, ofQueues.timeMs));
+      // Whether a delay may be skipped depends on all that the program has stored.
+      const now = hasDelay ? await readQueueData(data, new Map()) : ofQueues;
       const jobs = listKnownJobs(now);
       for (const job of jobs)
         if (isBrieflyDelayed(job, now.timeMs) || (job.state === "ready" && this.polledQueues.has(job.queue)))
           awaited.add(identifyJob(job));
       waits.offerReadyJobs(now);
-      await waits.skipDelay(now);
+      if (hasDelay) await waits.skipDelay(now);
       const open = jobs.filter(
         (job) => awaited.has(identifyJob(job)) && (isRunning(job) || isAboutToRun(job, now.timeMs)),
       );

@@ -1,12 +1,14 @@
 // Answers questions about the jobs of BullMQ, Bull, pg-boss and graphile-worker. With any other queue, no job is
 // listed.
+
 import { type KeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
 import { ANY_KEY } from "../data/access.ts";
 import { readChangedKeys } from "../data/changed-keys.ts";
 import type { Databases } from "../data/data.ts";
 import { readBullJobs } from "./bull-jobs.ts";
+import { BULL_QUEUE_MARKERS } from "./bull-keys.ts";
 import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
-import { readBullmqRows, readGraphileJobs, readPgBossJobs } from "./postgres-jobs.ts";
+import { JOB_TABLE_NAMES, readBullmqRows, readGraphileJobs, readPgBossJobs } from "./postgres-jobs.ts";
 
 const READERS: readonly JobReader[] = [readBullJobs, readBullmqRows, readPgBossJobs, readGraphileJobs];
 
@@ -37,8 +39,18 @@ export async function readQueueData(data: Databases, before: KeyCopies, timeMs =
   return { timeMs, keys, tables: { ...values, ...(await data.readChanges()) } };
 }
 
-export const readKnownJobs = async (...args: Parameters<typeof readQueueData>): Promise<KnownJob[]> =>
-  listKnownJobs(await readQueueData(...args));
+/**
+ * Like `readQueueData`, but reads only the keys and tables that can hold jobs. A running job is polled, and reading
+ * all that it has written each time would take quadratic time.
+ */
+export async function readJobData(data: Databases, before: KeyCopies, timeMs = Date.now()): Promise<QueueData> {
+  const readValues = () => readChangedKeys(data.redis, before, [ANY_KEY], 0, BULL_QUEUE_MARKERS);
+  const { keys, values } = await readWithKeyCopies(data.redis, readValues, BULL_QUEUE_MARKERS);
+  return { timeMs, keys, tables: { ...values, ...(await data.readChanges(JOB_TABLE_NAMES)) } };
+}
+
+export const readKnownJobs = async (...args: Parameters<typeof readJobData>): Promise<KnownJob[]> =>
+  listKnownJobs(await readJobData(...args));
 
 export const isOpen = ({ state }: KnownJob): boolean => state !== "completed" && state !== "failed";
 

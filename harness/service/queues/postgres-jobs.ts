@@ -6,6 +6,9 @@ import type { Databases } from "../data/data.ts";
 import type { Row } from "../data/outcome.ts";
 import type { JobReader, KnownJob, QueueData } from "./known-job.ts";
 
+/** A regular expression of PostgreSQL that matches at least the tables of all readers in this file. */
+export const JOB_TABLE_NAMES = 'jobs?"?$';
+
 const timeSchema = z.string().transform(Date.parse);
 
 /** Lists the changed rows of the tables with one of these names, in any schema but the default one. */

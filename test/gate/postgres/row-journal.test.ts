@@ -4,6 +4,7 @@ import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { postgresSetupSchema } from "../../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../../harness/postgres/start-plain.ts";
 import { Databases } from "../../../harness/service/data/data.ts";
+import { JOB_TABLE_NAMES } from "../../../harness/service/queues/postgres-jobs.ts";
 
 const SCHEMA = `
 create table "Odd Name" (id int generated always as identity primary key, r text unique, n float8, c json, x bytea, t timestamptz, j int[],
@@ -142,4 +143,17 @@ test("checkpoints restore a second database exactly, and report one that was dro
   expect(await read("table sums", "other")).toBe('[{"total":"9007199254740992"}]');
   await query("drop database other", "postgres").then(makeOther);
   expect(await data.restore(checkpoint)).toEqual({ tables: [], databases: ["other"] });
+});
+
+test("a poll for jobs reads the queues' tables and their partitions, but not what a job has written", async () => {
+  const data = await openData(`create schema boss; create table boss.job (id int) partition by list (id);
+    create table boss.j1 partition of boss.job default;
+    create schema "Worker"; create table "Worker"._private_jobs (id int); create table item (id int)`);
+  await data.makeCheckpoint();
+  await query(
+    `insert into boss.job values (1); insert into "Worker"._private_jobs values (2); insert into item values (3)`,
+  );
+  const { item, ...ofQueues } = await data.readChanges();
+  expect([item?.rows, Object.keys(ofQueues).length]).toEqual([[{ id: 3 }], 2]);
+  expect(await data.readChanges(JOB_TABLE_NAMES)).toEqual(ofQueues);
 });

@@ -1,6 +1,6 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect } from "vitest";
-import { readWithKeyCopies } from "../../../../harness/redis/key-copies.ts";
+import { listKeyCopies, readWithKeyCopies } from "../../../../harness/redis/key-copies.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../needs-redis.ts";
 
@@ -28,4 +28,19 @@ test("a snapshot of Redis has consistent keys and values even if a job moves to 
 test("taking a snapshot of Redis's keys and values ends even if a client never stops writing", async () => {
   const { values } = await readWithKeyCopies(redis, () => redis.incr("heartbeat"));
   expect(values).toBe(4);
+});
+
+test("markers select the keys that share a marked key's prefix, in any database", async () => {
+  const keys = ["bull:mail:id", "bull:mail:1", "bull:mail:1:lock", "bull:mailing:1", "import:1", "id", "paid"];
+  await redis.flushall();
+  await redis.mset(keys.flatMap((key) => [key, 1]));
+  await redis.multi().select(3).mset("a:b:c:check", 1, "a:b:c:wait", 1, "a:b:d", 1).select(0).exec();
+  const copies = await listKeyCopies(redis, ["id", "check"]);
+  expect([...copies.keys()].sort()).toEqual([
+    "0 bull:mail:1",
+    "0 bull:mail:1:lock",
+    "0 bull:mail:id",
+    "3 a:b:c:check",
+    "3 a:b:c:wait",
+  ]);
 });
