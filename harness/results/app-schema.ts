@@ -92,6 +92,8 @@ const crashStepSchema = z.object({
   hasFallenBack: z.boolean().optional(),
   /** If a call was repeated after its provider had forgotten the key: how long that provider remembers one. */
   keyWindowMs: z.number().optional(),
+  /** If a call was repeated with another idempotency key: the keys of both calls. */
+  changedKeys: z.array(z.string()).optional(),
   /** True if a call was repeated that was not in flight when the fault hit. */
   repeatsEarlierCalls: z.boolean().optional(),
   /**
@@ -131,6 +133,8 @@ const crashStepSchema = z.object({
   lacksStalledCheck: z.boolean().optional(),
   /** True if the fault left a key behind that a successful attempt deletes. */
   keepsLock: z.boolean().optional(),
+  /** True if the crash came before the job added a follow-up job, and no later attempt added it. */
+  omitsFollowUp: z.boolean().optional(),
   /** True if a known queue had already let go of the job when the fault hit. */
   wasAcknowledged: z.boolean().optional(),
   /** How a job of a known queue ended. `retried`: it was completed after a failed attempt. */
@@ -168,11 +172,16 @@ export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Parti
 
 const workerTestSchema = z.object({
   /**
-   * What one job did without any fault. `uncountedCalls` are reads, token requests and telemetry. Absent if the job did
-   * not succeed.
+   * What one job did without any fault. `uncountedCalls` are reads, token requests and telemetry, and `logs` are
+   * files that contain a log. Absent if the job did not succeed.
    */
   job: z
-    .object({ calls: z.array(z.string()), uncountedCalls: z.array(z.string()), data: z.array(z.string()) })
+    .object({
+      calls: z.array(z.string()),
+      uncountedCalls: z.array(z.string()),
+      data: z.array(z.string()),
+      logs: z.array(z.string()).optional(),
+    })
     .optional(),
   rows: z.array(
     z.object({
@@ -182,7 +191,7 @@ const workerTestSchema = z.object({
       state: z.enum(["passed", "failed", "not guaranteed", "not tested", "not applicable"]),
       /** What became of the job, such as `once` or `lost at step 3`. */
       outcome: z.string(),
-      /** A measured limit of a pass, such as `gives up after about 30 s`. */
+      /** A limit of a pass, such as `its retries span 2 min`. */
       detail: z.string().optional(),
       /**
        * The undeclared assumptions of the outcome, such as `mail.example honours the key`. They make the verdict

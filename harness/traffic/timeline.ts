@@ -126,3 +126,11 @@ export class Timeline {
     this.hashes.splice(from, count, text);
   }
 }
+
+/** Whether a timeline's statement is an UPDATE or an upsert that sets this field, such as `orders.attempts`. */
+export function setsColumn(statement: string, field: string): boolean {
+  const [table, column] = field.split(".").slice(-2).map(RegExp.escape);
+  if (column === undefined) return false;
+  const assignment = new RegExp(`\\b${table}\\b.*(\\bSET|,)\\s+(\\w+\\.)?${column}\\s*=`, "is");
+  return assignment.test(statement.replaceAll('"', "").replaceAll(",", ", "));
+}

@@ -64,7 +64,8 @@ function describeFaultEntry(entry: TimelineEntry): string {
   const [, text, effect] = /^(.*): (.*)$/.exec(entry.fault ? `${entry.text}: ${entry.fault}` : entry.text) ?? [];
   if (!text || !effect) return entry.text;
   const command = describeCommand({ ...entry, text });
-  const named = /^[a-z]/.test(command) ? `"${command}"` : command;
+  const quoted = /^[a-z]/.test(command) ? `"${command}"` : command;
+  const named = command.startsWith(text) ? quoted : `the command that ${command}`;
   return effect.includes("the command") ? effect.replace("the command", () => named) : `${effect}, at ${named}`;
 }
 

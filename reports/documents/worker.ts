@@ -16,18 +16,19 @@ const MAX_CONDITIONS_LENGTH = 100;
 
 function listNames(all: readonly string[]): string {
   const names = [...Map.groupBy(all, (name) => name)].map(
-    ([name, { length }]) => `${escapeAndTruncate(name, 100)}${length > 1 ? ` (${length} times)` : ""}`,
+    ([name, { length }]) => `${escapeAndTruncate(name, 100)}${length > 1 ? ` ${length} times` : ""}`,
   );
   return joinWithAnd(
     names.length > MAX_NAMES ? [...names.slice(0, MAX_NAMES), `${names.length - MAX_NAMES} more`] : names,
   );
 }
 
-function describeJob({ calls, uncountedCalls, data }: NonNullable<WorkerTest["job"]>): string {
+function describeJob({ calls, uncountedCalls, data, logs = [] }: NonNullable<WorkerTest["job"]>): string {
   const sends = calls.length > 0 ? `sends ${listNames(calls)} (stubbed)` : "sends nothing";
+  const uncounted = [...uncountedCalls, ...logs];
   return [
     `One job ${sends}${data.length > 0 ? `, and writes ${listNames(data)}` : ""}.`,
-    ...(uncountedCalls.length > 0 ? [`Not counted: ${listNames(uncountedCalls)}.`] : []),
+    ...(uncounted.length > 0 ? [`Not counted: ${listNames(uncounted)}.`] : []),
     ...(new Set(calls).size > 1
       ? ['To ignore a host, pass --scenario a file with `export default { ignore: ["HOST"] }`.']
       : []),
@@ -90,9 +91,9 @@ export function addWorkerRows(document: ReportDocument, result: AppResult, { job
       .map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
     ...trials.filter(({ round }) => round > 0).map((trial) => [nameTrial(trial), showTrial(trial)]),
   ];
-  // Above a defect, the table is as short as it can be.
+  // An empty first heading omits the rule below it, which leaves a line of the screen for a defect.
   const table: ReportTable = {
-    head: [hasFailed ? "" : "Situation", "The job's effect"],
+    head: ["", "The job's effect"],
     align: ["left", "left"],
     rows: cells,
   };

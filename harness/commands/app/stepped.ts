@@ -3,8 +3,9 @@
 
 import { relative, resolve } from "node:path";
 import { formatJobTitle } from "../../jobs/findings.ts";
+import { findRepeatedWrite } from "../../jobs/result/crash-steps.ts";
 import type { StagedFault } from "../../jobs/result/worker-findings.ts";
-import { isRequired, isSearched, type WorkerObservations } from "../../jobs/result/worker-test.ts";
+import { isRequired, isSearched, lacksCallFor, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
 import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
 import { failEachCall, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
@@ -123,8 +124,8 @@ async function injectFaults(
   const rank = (fault: string) => ["worker-terminate", "provider-slow"].indexOf(fault);
   for (const fault of faults.toSorted((a, b) => rank(a) - rank(b))) {
     if (fault === "provider-slow" && seen.fixedClockReason) continue;
-    const { needsStubs, when } = getSituation(fault);
-    if ((needsStubs && seen.job!.calls.length === 0) || !continues()) continue;
+    const { when } = getSituation(fault);
+    if ((seen.job && lacksCallFor(fault, seen.job)) || !continues()) continue;
     show(when);
     const suspected = new Set<string>();
     prepared.job.testbed.onSuspicion = (after, isSuspected) => {
@@ -144,13 +145,13 @@ async function injectFaults(
 }
 
 /**
- * Quotes the user's code at the call that failed, or else at the last step before the fault. No other step may stand in
- * for it.
+ * Quotes the user's code at the write that was repeated, at the call that failed, or else at the last step before the
+ * fault. No other step may stand in for it.
  */
 function addSource(step: CrashStep, cwd: string): void {
   const { timeline = [] } = step;
   const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);
-  const marked = timeline[timeline[faultAt]?.fault ? faultAt : faultAt - 1];
+  const marked = findRepeatedWrite(step) ?? timeline[timeline[faultAt]?.fault ? faultAt : faultAt - 1];
   [step.source] = quoteSource([{ place: marked?.place && resolve(cwd, marked.place) }], cwd);
   for (const entry of timeline) entry.place &&= relative(cwd, resolve(cwd, entry.place));
 }

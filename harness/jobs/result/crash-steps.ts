@@ -2,9 +2,13 @@
 
 import { formatNanoseconds } from "../../core/words.ts";
 import type { CrashStep, ExtraCrashOutcome } from "../../results/app-schema.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
+import { toKeyTableName } from "../../service/data/outcome.ts";
 import type { AppPlan } from "../../service/plan.ts";
 import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
+import { setsColumn } from "../../traffic/timeline.ts";
+import { mayWrite } from "./contrast.ts";
 
 export type FailedStep = CrashStep & Partial<ExtraCrashOutcome>;
 
@@ -32,6 +36,19 @@ export const affectsOnlyData = ({ affected = [], differences = [] }: CrashStep):
 export const nameDifferingData = ({ differences = [] }: CrashStep): string[] => [
   ...new Set(differences.map(({ text }) => text.split(": ", 1)[0]!)),
 ];
+
+/** The statement that wrote the first differing field, if the job repeated only writes and one source line sent it. */
+export function findRepeatedWrite(step: CrashStep): TimelineEntry | undefined {
+  if (step.outcome !== "repeated" || !affectsOnlyData(step)) return undefined;
+  const name = nameDifferingData(step)[0]!;
+  function writesField({ text }: TimelineEntry): boolean {
+    const table = /^INSERT INTO (\S+)/i.exec(text.replaceAll('"', ""))?.[1];
+    const key = toKeyTableName(text.split(" ", 2)[1] ?? "");
+    return setsColumn(text, name) || table?.split(".").at(-1) === name || `${name}.`.startsWith(`${key}.`);
+  }
+  const writes = (step.timeline ?? []).filter((entry) => entry.place && mayWrite(entry) && writesField(entry));
+  return new Set(writes.map(({ place }) => place)).size === 1 ? writes[0] : undefined;
+}
 
 export function suggestIgnoring(step: CrashStep): string[] {
   if (!affectsOnlyData(step)) return [];

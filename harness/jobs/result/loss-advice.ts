@@ -53,6 +53,13 @@ export function isBlockedAlike(one: FailedStep, other: FailedStep): boolean {
   return first !== undefined && second !== undefined && readTarget(first) === readTarget(second);
 }
 
+/** Whether the retry found the write of the crashed attempt, which is no lock, and so added no follow-up job. */
+export const skipsFollowUp = (step: FailedStep): boolean =>
+  step.omitsFollowUp === true &&
+  /^(lost|half-done)$/.test(step.outcome) &&
+  !step.keepsLock &&
+  findBlockingWrite(step) !== undefined;
+
 /** How a job gets further attempts in the queues that give a dead worker's job none of their own. */
 const RETRY_OPTIONS: Readonly<Record<string, string>> = {
   "pg-boss":

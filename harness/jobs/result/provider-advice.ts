@@ -2,7 +2,14 @@
 import { formatDurationMs } from "../../core/config/units.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import { assumeHarmless } from "../../service/assumptions.ts";
-import { adviseOnCallInFlight, nameProvider, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
+import {
+  adviseOnCallInFlight,
+  adviseOnChangedKeys,
+  describeChangedKeys,
+  nameProvider,
+  REUSED_KEY_FIX,
+  suggestReadOnly,
+} from "../../service/providers/advice.ts";
 import { formatJobTitle, HARMS } from "../findings.ts";
 import type { FailedStep } from "./crash-steps.ts";
 
@@ -45,15 +52,18 @@ export function adviseOnCalls(step: FailedStep): string | undefined {
   if (refusal === 429 && outcome !== "repeated" && outcome !== "wrong content" && step.ending?.state !== "retried")
     return RETRY_RATE_LIMIT;
   if (outcome !== "repeated") return undefined;
+  if (step.changedKeys) return adviseOnChangedKeys(step.changedKeys);
   if (repeatsEarlierCalls) return recordsProgress(step) ? undefined : RECORD_PROGRESS;
   const [call] = listAffectedCalls(step);
   return call === undefined || differences.length > 0 ? undefined : adviseOnCallInFlight(call);
 }
 
 /** Explains work that was done twice although no call was simply repeated without a key. */
-export function explainRepeatedCall({ after, hasFallenBack, extraCalls = [], keyWindowMs }: CrashStep): string[] {
+export function explainRepeatedCall(step: CrashStep): string[] {
+  const { after, hasFallenBack, extraCalls = [], keyWindowMs, changedKeys } = step;
   if (keyWindowMs)
     return [`The repeat had the same key, which its provider forgets after ${formatDurationMs(keyWindowMs)}.`];
+  if (changedKeys) return [describeChangedKeys(changedKeys)];
   if (!hasFallenBack) return [];
   const options = extraCalls.map((call) => assumeHarmless(call).override).join(" ");
   return [

@@ -4,7 +4,7 @@ import { formatNanoseconds } from "../../core/words.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
 import type { AppPlan, WorkerFault } from "../../service/plan.ts";
 import { nameProvider } from "../../service/providers/advice.ts";
-import { findRetrySpanMs } from "../../service/queues/job-options.ts";
+import { ALWAYS_ADD_FOLLOW_UP, findRetrySpanMs } from "../../service/queues/job-options.ts";
 import { chooseJobFix, formatJobTitle, HARMS, type Harm } from "../findings.ts";
 import { getSituation } from "../situations.ts";
 import { MIN_OUTAGE_MS } from "../stepped/live-faults.ts";
@@ -21,7 +21,7 @@ import {
   suggestIgnoring,
 } from "./crash-steps.ts";
 import { appFindingTexts } from "./finding-texts.ts";
-import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered } from "./loss-advice.ts";
+import { adviseOnCrash, adviseOnFailedCall, adviseOnShutdown, isRedelivered, skipsFollowUp } from "./loss-advice.ts";
 import { adviseOnCalls, explainRepeatedCall, listAffectedCalls, suggestExemptions } from "./provider-advice.ts";
 
 export type StagedFault = Exclude<WorkerFault, "redeliver" | "claim-race" | "second-job">;
@@ -49,6 +49,7 @@ function describeCause(fault: StagedFault, { after, kind, refusal, outcome }: Fa
 /** A job whose effects happened once did not run twice, so the title then names the data that differs. */
 function formatTitle(fault: StagedFault, step: FailedStep): string {
   const cause = describeCause(fault, step);
+  if (skipsFollowUp(step)) return `A job never adds its follow-up job if ${cause}`;
   if (step.outcome !== "repeated" || !affectsOnlyData(step)) return formatJobTitle(step.outcome as Harm, cause);
   return `A job repeats its write to ${nameDifferingData(step)[0]} if ${cause}`;
 }
@@ -68,6 +69,7 @@ function chooseFix(fault: StagedFault, step: FailedStep, plan: AppPlan, library 
   const isMissing = outcome === "lost" || outcome === "half-done";
   if (fault === "worker-terminate") return adviseOnShutdown(step, library);
   if (outcome === "never ends") return ADD_TIMEOUT;
+  if (skipsFollowUp(step)) return ALWAYS_ADD_FOLLOW_UP;
   if (fault === "provider-slow" && step.repeatsEarlierCalls) return STOP_ABANDONED_ATTEMPT;
   const isOwnEffect = plan.effects !== undefined && fault === "worker-kill";
   const ofCalls = isOwnEffect ? undefined : adviseOnCalls(step);

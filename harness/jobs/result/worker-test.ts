@@ -80,11 +80,20 @@ const STAGED_FAULTS: readonly StagedFault[] = [
 const CHECK_CLASSES = { never: "forbidden line", check: "check failed" } as const;
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
-/** A worker that hangs up on a slow provider may send the call again. The row of the lost reply judges that repeat. */
+/**
+ * A worker that hangs up on a slow provider may send the call again. The row of the lost reply judges that repeat. The
+ * row gives no duration, because the fast clock multiplies every delay of a busy machine.
+ */
 const TIMES_OUT = { state: "passed", outcome: "times out" } as const;
 
 /** Whether the search on reused processes tests this fault. Its result has the findings. */
 export const isSearched = (fault: string): boolean => ["redeliver", "claim-race", "second-job"].includes(fault);
+
+/** Whether the job has no call that this fault could hit. A slow provider also blocks a job that only reads. */
+export const lacksCallFor = (fault: string, { calls, uncountedCalls }: JobSummary): boolean =>
+  getSituation(fault).needsStubs === true &&
+  calls.length === 0 &&
+  (fault !== "provider-slow" || uncountedCalls.length === 0);
 
 const listSteps = ({ outcomes }: WorkerObservations, fault: StagedFault): CrashStep[] => {
   const outcome = outcomes[fault];
@@ -159,11 +168,15 @@ function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFaul
     "provider-slow": "the provider answers late or never",
   }[fault];
   const row = { fault, situation };
-  if (getSituation(fault).needsStubs && seen.job?.calls.length === 0)
-    return { ...row, state: "not applicable", outcome: "no outside call" };
+  if (seen.job && lacksCallFor(fault, seen.job)) {
+    const outcome = seen.job.uncountedCalls.length > 0 ? "no call is an effect" : "no outside call";
+    return { ...row, state: "not applicable", outcome };
+  }
   if (fault === "provider-slow" && seen.fixedClockReason)
     return { ...row, state: "not applicable", outcome: `it needs a fast clock, but ${seen.fixedClockReason}` };
   const steps = listSteps(seen, fault);
+  if (fault === "provider-slow" && Array.isArray(seen.outcomes[fault]) && steps.length === 0)
+    return { ...row, state: "not applicable", outcome: "the job did not repeat its read" };
   const describe = (step: CrashStep) =>
     points.includes(step)
       ? `${step.outcome} at step ${points.indexOf(step) + 1}`
@@ -175,15 +188,13 @@ function makeFaultRow(seen: WorkerObservations, plan: AppPlan, fault: StagedFaul
   if (steps.length === 0 || steps.some(({ outcome }) => outcome === "unknown")) return { ...row, ...NOT_TESTED };
   const passed = fault === "provider-slow" ? TIMES_OUT : ONCE;
   const outcome = excused ? { state: "not guaranteed" as const, outcome: describe(excused) } : passed;
-  return { ...row, ...outcome, detail: describeLimit(plan, fault, steps) };
+  return { ...row, ...outcome, detail: fault === "provider-error" ? describeRetrySpan(plan) : undefined };
 }
 
-/** Says how long an outage the job survives, or how long a silent provider blocks it. */
-function describeLimit(plan: AppPlan, fault: StagedFault, steps: readonly CrashStep[]): string | undefined {
-  const format = (ms: number) => formatNanoseconds(Number(ms.toPrecision(2)) * 1e6);
-  if (fault === "provider-slow") return `after about ${format(Math.max(...steps.map(({ waitedMs = 0 }) => waitedMs)))}`;
-  const spanMs = fault === "provider-error" && findRetrySpanMs(plan);
-  return spanMs ? `its retries span ${format(spanMs)}` : undefined;
+/** Says how long an outage the job survives. */
+function describeRetrySpan(plan: AppPlan): string | undefined {
+  const spanMs = findRetrySpanMs(plan);
+  return spanMs ? `its retries span ${formatNanoseconds(Number(spanMs.toPrecision(2)) * 1e6)}` : undefined;
 }
 
 /**
@@ -401,7 +412,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
     findings: [...findings, ...timed.findings],
     trials: [...timedTrials, ...trials],
     worker: {
-      job: job && { calls: job.calls, uncountedCalls: job.uncountedCalls, data: job.data },
+      job: job && { calls: job.calls, uncountedCalls: job.uncountedCalls, data: job.data, logs: job.logs },
       rows: job || !plan.workerFaults ? rows : [],
     },
     jobs: {
@@ -419,7 +430,8 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
         ...(timed.leftOut ?? []),
         ...untested,
         ...rows.flatMap(({ fault, state, outcome }) =>
-          state === "not applicable" && (fault === "second-job" || (fault === "provider-slow" && job?.calls.length))
+          state === "not applicable" &&
+          (fault === "second-job" || (fault === "provider-slow" && job && !lacksCallFor(fault, job)))
             ? `${fault} (${outcome})`
             : [],
         ),

@@ -1,6 +1,6 @@
 // Compares a job's effects with those of its run without a fault. A call is compared with its content, after its
 // provider has dropped the repeats that it recognizes. This module does no I/O.
-import { redactAndTruncate } from "../../core/secrets.ts";
+import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import { formatMasked, subtractMultiset } from "../../races/judge/compare.ts";
 import { collectValuesByField, findVolatileFields } from "../../races/judge/noise.ts";
 import type { Outcome, Tables } from "../../service/data/outcome.ts";
@@ -150,6 +150,19 @@ export class EffectComparer {
     return (
       subtractMultiset(list(repeated.map(({ effect }) => effect)), list(inFlight.flatMap(splitBatch))).length === 0
     );
+  }
+
+  /** The idempotency keys of a repeated call and its first copy. Undefined unless both had one, and they differ. */
+  findChangedKeys(repeated: readonly Difference[], seen: readonly JobEffect[]): string[] | undefined {
+    // Without their content, different calls would look like copies.
+    if (!this.comparesContent || !this.hasStableNames) return undefined;
+    for (const { effect } of repeated) {
+      if (!effect?.providerKey) continue;
+      const copies = seen.flatMap(splitBatch).filter((one) => this.describe(one) === this.describe(effect));
+      const keys = new Set(copies.flatMap(({ providerKey }) => providerKey?.value ?? []));
+      if (keys.size > 1) return [...keys].map((key) => redactSecrets(key));
+    }
+    return undefined;
   }
 
   private name({ identity }: JobEffect): string {

@@ -10,7 +10,7 @@ import { listAssumedRetries } from "../../service/queues/job-options.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
-import { isCompleted, readEnding } from "./job-state.ts";
+import { isCompleted, omitsFollowUp, readEnding } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
@@ -148,6 +148,7 @@ export class CrashPointTester {
         ...judged,
         timeline: this.tell(state, newEffects, recovery),
         ...(keepsTemporaryKey(this.job.recording, state.snapshot) && { keepsLock: true }),
+        ...(omitsFollowUp(this.job.recording, state.snapshot, recovery.snapshots) && { omitsFollowUp: true }),
         lacksStalledCheck: recovery.lacksStalledCheck,
         wasAcknowledged: isCompleted(this.job.recording, state.snapshot),
         ending: readEnding(this.job.recording, recovery.snapshots),
@@ -246,6 +247,7 @@ export class CrashPointTester {
       outcome: "repeated",
       ...describeDifferences(repeated),
       keyWindowMs: forgotten?.effect?.providerKey?.windowMs,
+      changedKeys: this.judge.effects.findChangedKeys(repeated, listAllEffects(state, recovery)),
       ...(this.repeatsEarlierCalls(state, repeated) && { repeatsEarlierCalls: true }),
     };
   }

@@ -27,6 +27,21 @@ export const usesKnownQueue = ({ states }: Recording): boolean =>
  */
 const listLeftJobs = ({ finished }: Pick<Recording, "finished">): KnownJob[] => listKnownJobs(finished).filter(isOpen);
 
+/**
+ * Whether the recorded job adds a follow-up job after a crash point and before any further call, and the workers that
+ * recovered from that crash added none.
+ */
+export function omitsFollowUp({ states }: Recording, crash: Snapshot, recovered: readonly Snapshot[]): boolean {
+  const crashAt = states.findIndex(({ snapshot }) => snapshot === crash);
+  if (crashAt < 0) return false;
+  const snapshots = states.map(({ snapshot }) => snapshot);
+  const earlier = new Set(snapshots.slice(0, crashAt + 1).flatMap((one) => listKnownJobs(one).map(identifyJob)));
+  const hasNewJob = (one: Snapshot) => listKnownJobs(one).some((job) => !earlier.has(identifyJob(job)));
+  const countCalls = ({ effects }: Snapshot) => effects.filter(({ call }) => call).length;
+  const added = snapshots.slice(crashAt + 1).find(hasNewJob);
+  return added !== undefined && countCalls(added) === countCalls(crash) && !recovered.some(hasNewJob);
+}
+
 /** Whether a job is like one that outlasts the recorded job. Its id may differ between runs. */
 export function isLeftJob(recording: Recording, job: KnownJob): boolean {
   const isOrigin = listKnownJobs(recording.queued).some(({ queue, id }) => queue === job.queue && id === job.id);

@@ -71,17 +71,21 @@ export const isHeldByRedeliveringLibrary = (recording: JobRecording, crash: Snap
   );
 
 /**
- * Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's
- * own, before any side effect.
+ * Whether the queue library is to blame for a lost job: it takes the job with one command and reserves it with the
+ * next, and none of the job's own code runs in between.
  */
 export function isLossCausedByQueueLibrary(
-  { states, library }: Pick<JobRecording, "states" | "library">,
+  recording: JobRecording,
   index: number,
   isLost: readonly boolean[],
 ): boolean {
-  const next = states[index + 1];
+  const { states, library } = recording;
+  const [state, next] = [states[index]!, states[index + 1]];
   if (!library || !next || next === states.at(-1) || isLost[index - 1] || isLost[index + 1]) return false;
-  return next.effectsBefore.length === 0 && next.changed.every(library.owns);
+  // A known queue claims a job atomically. The job's own code writes its keys too, as with BullMQ's `updateData`.
+  if (usesKnownQueue(recording)) return false;
+  const isOfQueue = state === findDequeue(recording) || state.isBackground || state.changed.every(library.owns);
+  return isOfQueue && next.effectsBefore.length === 0 && next.changed.every(library.owns);
 }
 
 /**

@@ -1,12 +1,13 @@
 // Formats the message of a finding: one line that states the damage, then a diff of the relevant columns.
 
+import { isDeepStrictEqual } from "node:util";
 import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { elideCommonPrefix } from "../../results/common-start.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
-import { type Answer, formatStatus, isAccepted, type Outcome } from "../../service/data/outcome.ts";
-import { suggestReadOnly } from "../../service/providers/advice.ts";
+import { type Answer, formatStatus, isAccepted, type Outcome, type Row } from "../../service/data/outcome.ts";
+import { describeChangedKeys, suggestReadOnly } from "../../service/providers/advice.ts";
 import { findProvider } from "../../service/providers/providers.ts";
 import {
   deliversJobTwice,
@@ -27,8 +28,7 @@ const MAX_UNCHANGED_COLUMNS_SHOWN = 2;
 /** Pairing missing rows with extra rows is quadratic, so only this many candidates per table are considered. */
 const MAX_ROW_MATCH_CANDIDATES = 50;
 const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
-const IDEMPOTENCY_KEY_ADVICE =
-  "Each call had a different Idempotency-Key. Derive the key from a value that exists before the request.";
+const IDEMPOTENCY_KEY_ADVICE = "Derive the key from a value that exists before the request.";
 
 /** Maps each action to the tables into which it inserts. A table is listed once for each inserted row. */
 export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
@@ -84,7 +84,7 @@ export function explainViolation(
   const isSelfEvident =
     deliversJobTwice(trial) &&
     calls.length === 1 &&
-    !calls[0]!.hasIdempotencyKeys &&
+    !calls[0]!.idempotencyKeys &&
     changes.length > 0 &&
     changes.every(({ row, expected }) => !expected && isDuplicateExternalCall(row));
   if (isSelfEvident) return [`${subject} ${harm}.`];
@@ -97,17 +97,28 @@ export function explainViolation(
     row?.table === `Redis ${row?.cells.key?.slice(1, -1)}`
   )
     return [`${subject} ${harm}.`, ...suggestNextSteps(trial, changes, ruling)];
+  const changedKeys = findChangedKeys(seen, nearest.data);
   return [
     `${subject} ${harm}.`,
     ...(testsClientRetry(trial) ? [describeRetries(seen.answers, ruling)] : []),
     `+ marks this run, and - marks ${deliversJobTwice(trial) ? "one delivery" : `the closest sequential run (${describeSequentialOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
-    ...(changes.some(({ row }) => isDuplicateExternalCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
-      ? [IDEMPOTENCY_KEY_ADVICE]
-      : []),
+    ...(changedKeys ? [describeChangedKeys(changedKeys)] : []),
+    ...(changedKeys && !deliversJobTwice(trial) ? [IDEMPOTENCY_KEY_ADVICE] : []),
     ...(testsClientRetry(trial) ? describeMissingEffects(ruling) : []),
     ...suggestNextSteps(trial, changes, ruling),
   ];
+}
+
+/** The idempotency keys of a call and its repeat. Undefined unless a call was repeated, each time with a key. */
+export function findChangedKeys({ tables }: Outcome, differences: readonly RowDiff[]): string[] | undefined {
+  const repeat = differences.find((row) => isDuplicateExternalCall(row) && tables[row.table]?.idempotencyKeys);
+  if (!repeat) return undefined;
+  const { rows, idempotencyKeys: keys = [] } = tables[repeat.table]!;
+  const listKeysOf = (call: Row) => keys.filter((_, at) => isDeepStrictEqual(rows[at], call));
+  // If a field such as a time varies, no two calls are equal, and any of the keys may be the repeat's.
+  const changed = [...new Set(rows.map(listKeysOf).find(({ length }) => length > 1) ?? keys)];
+  return changed.length > 1 ? changed : undefined;
 }
 
 /**
@@ -135,7 +146,7 @@ function describeTestedSituation(
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "claimed-together") return `Two workers claimed ${job} at the same time, and`;
   if (mode === "redelivered-and-killed")
-    return `One worker skipped ${job}, and the worker that was running it died. That`;
+    return `One worker skipped ${job}, and the worker that was running it died. As a result, the job`;
   if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
   if (mode === "consecutive-jobs") return "After the first job, a different job";
   if (mode.startsWith("overlapping")) return "When two different jobs overlapped, they";
@@ -282,6 +293,11 @@ function suggestNextSteps(
   if (!first || trial.scenario === JOB_PAIR_SCENARIO) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
+  // The test of a job needs no scenario file, so its user may not have one.
+  const ignore = (name: string) =>
+    deliversJobTwice(trial)
+      ? `pass --scenario a file with: export default { ignore: ["${name}"] }`
+      : `add to your scenario: ignore: ["${name}"]`;
   // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come
   // from a half-finished request instead.
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
@@ -291,7 +307,7 @@ function suggestNextSteps(
     );
   const hasOwnHint = deliversJobTwice(trial) && suggestReadOnly([table]).length > 0;
   if (host !== undefined && !findProvider(host) && !hasOwnHint && changes.every(({ row }) => row.host === host))
-    advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, add: ignore: ["${host}"]`);
+    advice.push(`That is a bug, unless ${host} only collects logs or metrics. In that case, ${ignore(host)}`);
   if (isFileTable(table))
     advice.push(
       `If that file is only a log or a cache, pass --scenario a file with: export default { ignore: ["${table}"] }`,
@@ -299,11 +315,11 @@ function suggestNextSteps(
   if (!isRepeated || !changes.every(({ row }) => row.table === table && row.source === "rows")) return advice;
   const isOnlyAddedTo = !nearest.baseline.tables[table]?.before?.length;
   if (isOnlyAddedTo && changes.every(({ row, expected }) => row.isExtra && !expected))
-    advice.push(`That is a bug, unless ${table} is only a log. For a log, add: ignore: ["${table}"]`);
+    advice.push(`That is a bug, unless ${table} is only a log. For a log, ${ignore(table)}`);
   const [column] = first.columns;
   const countsTries = ({ row, expected, columns }: RowChange) =>
     columns.join() === column && [1, 2].includes(Number(row.cells[column!]) - Number(expected?.cells[column!]));
   if (changes.every(countsTries))
-    advice.push(`That is a bug, unless the column counts attempts. In that case, add: ignore: ["${table}.${column}"]`);
+    advice.push(`That is a bug, unless the column counts attempts. In that case, ${ignore(`${table}.${column}`)}`);
   return advice;
 }

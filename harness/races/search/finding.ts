@@ -19,7 +19,7 @@ import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeDeadlock } from "./deadlock.ts";
-import { explainDuplicateJob, findDuplicatedLine, NEVER_PAUSED_HINT } from "./job-findings.ts";
+import { explainDuplicateJob, findFaultyLine, NEVER_PAUSED_HINT } from "./job-findings.ts";
 import { explainJobPair } from "./job-pair-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
@@ -94,7 +94,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
       .filter(Boolean)
       .join("\n"),
     fix: duplicate?.fix ?? race?.fix,
-    ...(duplicate && { place: findDuplicatedLine(entries, ruling) }),
+    ...(duplicate && { place: findFaultyLine(trial, entries, ruling) }),
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
     causes: causes.length > 0 ? [...new Set(causes)] : [kind],

@@ -3,14 +3,20 @@
 import { isReadOnly } from "../../redis/commands.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
-import { adviseOnRepeat, REUSED_KEY_FIX, suggestReadOnly } from "../../service/providers/advice.ts";
-import { findLock } from "../../service/queues/job-commands.ts";
-import { adviseOnFollowUp } from "../../service/queues/job-options.ts";
-import { LONG_PAUSE } from "../../service/scenario/trial.ts";
+import {
+  adviseOnChangedKeys,
+  adviseOnRepeat,
+  REUSED_KEY_FIX,
+  suggestReadOnly,
+} from "../../service/providers/advice.ts";
+import { addsJob, findLock } from "../../service/queues/job-commands.ts";
+import { ALWAYS_ADD_FOLLOW_UP, adviseOnFollowUp } from "../../service/queues/job-options.ts";
+import { LONG_PAUSE, type ScenarioTrial } from "../../service/scenario/trial.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
-import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/timeline.ts";
+import { type RecordedTimelineEntry, setsColumn, withLuaScriptTitles } from "../../traffic/timeline.ts";
+import { findChangedKeys, listChangedFields } from "../judge/harm.ts";
 import type { RunVerdict } from "../judge/judge.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { JudgedRun } from "./judge-run.ts";
@@ -21,6 +27,8 @@ export const NEVER_PAUSED_HINT = `If your processes never pause for that long, a
 
 const WRITE_FILE_ONCE =
   "Write one file for each job, named after its id. In SQLite, give the id a unique key, and use INSERT OR IGNORE.";
+const FINISH_SKIPPED_JOB =
+  "If it found a marker, mark the job as done after its call, not before. If it found a lock, fail or retry later.";
 const CLAIM_RACE = {
   cause: "Both workers selected the row before either had changed it. Even one statement does not prevent that.",
   fix: "Add FOR UPDATE SKIP LOCKED to the SELECT that chooses the rows, and change them in the same statement.",
@@ -71,15 +79,23 @@ function findCause(
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
-  const fix = suggestIdempotencyFix(ruling, profiler.profiles.get(actions[0]!)!);
+  const changedKeys = findChangedKeys(run.outcome!, ruling.nearest.data);
+  const fix = changedKeys
+    ? adviseOnChangedKeys(changedKeys)
+    : suggestIdempotencyFix(ruling, profiler.profiles.get(actions[0]!)!);
+  const pausedAt = steps.findIndex(({ at }) => at.command === pause?.at.command && at.nth === pause.at.nth);
+  const paused = steps[pausedAt];
   // A job that reads something right after taking its lock may already check whether it is done.
   const afterLock = lock && steps.slice(lock.takenAt + 1).find(({ at }) => !/^BEGIN/i.test(at.command));
   const mayCheck = afterLock && isRead(afterLock.at.command.split(" ", 1)[0]!);
-  if (mode === "redelivered-and-killed")
+  if (mode === "redelivered-and-killed") {
+    const releasesLock = lock !== undefined && lock.releasedAt < steps.length;
     return {
       cause: "The second worker skipped the job but acknowledged it.",
-      fix: "If it found a marker, mark the job as done after its call, not before. If it found a lock, fail or retry later.",
+      fix: paused && addsJob(paused) && !releasesLock ? ALWAYS_ADD_FOLLOW_UP : FINISH_SKIPPED_JOB,
     };
+  }
+  if (changedKeys) return { cause: "The provider therefore carried out both.", fix };
   if (!pause) {
     if (!lock)
       return { cause: "The job is not idempotent, and a lock alone would not prevent a later redelivery.", fix };
@@ -89,8 +105,10 @@ function findCause(
       fix: mayCheck ? fix : "While holding the lock, check whether the job is already done.",
     };
   }
-  const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
   const step = withLuaScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
+  const isPausedAtCall = paused?.writes.some((subject) => subject.startsWith("host:"));
+  if (!lock && isPausedAtCall && ruling.nearest.data.every(({ source }) => source !== "calls"))
+    return { cause: "The job's calls took effect once. Only its data differs.", fix };
   if (!lock) return { cause: `No lock keeps the second worker out while the first is about to send its ${step}.`, fix };
   if (pause.name === LONG_PAUSE)
     return { cause: `The first worker continued after ${lock.name} had expired. ${NEVER_PAUSED_HINT}`, fix };
@@ -107,11 +125,27 @@ function findCause(
   return { cause: `The first worker held ${lock.name}. The second ${second}.`, fix };
 }
 
-/** The line of the user's code that wrote what a redelivery harmed. Undefined unless exactly one line did. */
-export function findDuplicatedLine(
+/** The line of the user's code that a redelivery's finding points to. */
+export const findFaultyLine = (
+  { mode }: ScenarioTrial,
   entries: readonly RecordedTimelineEntry[],
-  { nearest }: RunVerdict,
-): string | undefined {
+  ruling: RunVerdict,
+): string | undefined =>
+  mode === "redelivered-and-killed" ? findSkippingLine(entries) : findDuplicatedLine(entries, ruling);
+
+/** The last line that the second worker ran while the first was paused, which made it skip the job. */
+function findSkippingLine(entries: readonly RecordedTimelineEntry[]): string | undefined {
+  const pausedAt = entries.findIndex(({ kind }) => kind === "fault");
+  return skipHelperStackFrames(entries)
+    .slice(pausedAt + 1)
+    .findLast(
+      ({ kind, process, place }) =>
+        kind === "command" && process !== entries[pausedAt]?.process && place && !findPackageOfFile(place),
+    )?.place;
+}
+
+/** The line of the user's code that wrote what a redelivery harmed. Undefined unless exactly one line did. */
+function findDuplicatedLine(entries: readonly RecordedTimelineEntry[], { nearest }: RunVerdict): string | undefined {
   const harmed = nearest.data.map(({ table, host }) => host ?? table);
   const isHarmed = (name: string) =>
     [name, toKeyTableName(name), name.split(".").at(-1)!].some((one) => harmed.includes(one));
@@ -121,7 +155,9 @@ export function findDuplicatedLine(
       kind === "command" &&
       (text === MAIL_COMMAND ? hasCalls : touches.some(isHarmed) && !isRead(text.split(" ", 1)[0]!)),
   );
-  const [place, ...others] = new Set(writes.map((entry) => entry.place));
+  const fields = listChangedFields(nearest.data);
+  const ofColumns = hasCalls ? [] : writes.filter(({ text }) => fields.some((field) => setsColumn(text, field)));
+  const [place, ...others] = new Set((ofColumns.length > 0 ? ofColumns : writes).map((entry) => entry.place));
   return place && others.length === 0 && !findPackageOfFile(place) ? place : undefined;
 }
 

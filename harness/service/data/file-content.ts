@@ -13,6 +13,8 @@ export interface FileContent {
   entries: string[];
   /** True for a binary or very large file. Its only entry then tells just whether it has changed. */
   isOpaque: boolean;
+  /** True if the file begins with log lines. It then has no entries. */
+  isLog?: boolean;
 }
 
 const MAX_FILE_BYTES = 8_000_000;
@@ -43,13 +45,13 @@ function listJsonValues(value: unknown, path = ""): string[] {
   );
 }
 
-function listEntries(path: string, bytes: Buffer): string[] | undefined {
+function listEntries(path: string, bytes: Buffer): string[] | "log" | undefined {
   if (bytes.toString("latin1", 0, SQLITE_HEADER.length) === SQLITE_HEADER)
     return tryOr(() => listSqliteRows(path), undefined);
   if (!isUtf8(bytes) || bytes.includes(0)) return undefined;
   const text = bytes.toString();
   const lines = text.split("\n").filter((line) => line.trim() !== "");
-  if (lines.length > 0 && lines.slice(0, 3).every((line) => LOG_LINE.test(line))) return [];
+  if (lines.length > 0 && lines.slice(0, 3).every((line) => LOG_LINE.test(line))) return "log";
   return path.endsWith(".json") ? tryOr(() => listJsonValues(JSON.parse(text)), lines) : lines;
 }
 
@@ -59,6 +61,7 @@ export function readFileContent(path: string): FileContent {
   if (size > MAX_FILE_BYTES) return { entries: [`${size} bytes at ${mtimeMs}`], isOpaque: true };
   const bytes = readFileSync(path);
   const entries = listEntries(path, bytes);
+  if (entries === "log") return { entries: [], isOpaque: false, isLog: true };
   if (!entries) return { entries: [createHash("sha1").update(bytes).digest("hex")], isOpaque: true };
   return { entries: entries.map((entry) => entry.replace(TIMESTAMP, "<time>")), isOpaque: false };
 }

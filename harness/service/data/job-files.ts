@@ -36,6 +36,8 @@ function readVersion(path: string): string | undefined {
 export class JobFiles {
   /** The tables of the files that the job changes. If there are none, nothing is read. */
   tables: readonly string[] = [];
+  /** The files that the job changes, but whose content shows them to be logs. */
+  logs: readonly string[] = [];
   private readonly cwd: string;
   private readonly outputFolder: string;
   /** The file of `--effect-file`, whose lines are counted as effects instead. */
@@ -53,8 +55,10 @@ export class JobFiles {
   discover(): (ignored: readonly string[]) => void {
     const before = this.readVersions();
     return (ignored) => {
-      const changed = this.listChanged(before, this.readVersions()).map((path) => this.toTable(path));
-      this.tables = [...new Set(changed)].filter((table) => !ignored.includes(table));
+      const changed = Map.groupBy(this.listChanged(before, this.readVersions()), (path) => this.toTable(path));
+      const tables = [...changed.keys()].filter((table) => !ignored.includes(table));
+      this.logs = tables.filter((table) => changed.get(table)!.every((path) => this.read(path).isLog));
+      this.tables = tables.filter((table) => !this.logs.includes(table));
     };
   }
 

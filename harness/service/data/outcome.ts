@@ -24,8 +24,8 @@ export interface Table {
   links?: Readonly<Record<string, { table: string; column: string }>>;
   /** The external host, if `source` is "calls". */
   host?: string | undefined;
-  /** For a list of external calls: true if every call carried a different idempotency key. */
-  hasIdempotencyKeys?: boolean | undefined;
+  /** For a list of external calls: the idempotency key of each, if all of them had one. */
+  idempotencyKeys?: string[] | undefined;
   /** For a list of external calls: true if their route is known to have idempotency keys. */
   acceptsKeys?: boolean | undefined;
 }

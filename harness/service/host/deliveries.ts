@@ -408,7 +408,7 @@ export class JobDeliveryController implements JobDelivery {
     await thaw();
     this.expectedFinalCommands = 2;
     if (mode === "redelivered-and-killed") {
-      traffic.addTimelineEntry(pause!.sender, "life", "is killed");
+      traffic.addTimelineEntry(pause!.sender, "life", "is killed and restarted");
       pause!.kill();
     } else pause?.release();
     await secondRun;

@@ -1,4 +1,5 @@
 // Says how to keep a call from taking effect twice, according to the table of providers.
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { parseCallName } from "./calls.ts";
 import { findProvider, listKeyRules } from "./providers.ts";
 
@@ -10,6 +11,20 @@ const PLAIN_SMTP = "Plain SMTP does not recognize a repeated mail";
 
 export const REUSED_KEY_FIX =
   "Send the same content with each retry, so take times and random values from the job's data. Give each different call its own key.";
+
+const MAX_SHOWN_KEYS = 4;
+const MAX_KEY_LENGTH = 80;
+
+export function describeChangedKeys(keys: readonly string[]): string {
+  const shown = keys.slice(0, MAX_SHOWN_KEYS).map((key) => `"${redactAndTruncate(key, MAX_KEY_LENGTH)}"`);
+  return `The calls had different idempotency keys: ${new Intl.ListFormat("en-GB").format(shown)}.`;
+}
+
+/** The fix for a call that was repeated with another key. A user of Stripe's SDK may not know that it sends one. */
+export const adviseOnChangedKeys = (keys: readonly string[]): string =>
+  keys.every((key) => key.startsWith("stripe-node-retry-"))
+    ? "Stripe's SDK generated these keys. Pass your own `idempotencyKey`, which names the work. Keep it the same in each attempt."
+    : "Derive the key only from the work, such as an order's id. Keep it the same in each attempt.";
 
 /**
  * What the table knows about the call with this name. `keyAdvice` is undefined if its route is known to have no key.

@@ -14,6 +14,8 @@ export interface IdempotencyKey extends Omit<KeyRule, "read" | "advice" | "expla
   defect?: string | undefined;
   /** The key, prefixed with the host or endpoint within which it must be unique. */
   id: string;
+  /** The key as the call sent it. Absent if the call's URL serves as its key. */
+  value?: string | undefined;
   /** The host, or `mail`, if neither the table nor the user says that it honours the key. */
   assumedHost?: string;
 }
@@ -76,6 +78,7 @@ export function findIdempotencyKey(
     ...rule,
     defect: explainInvalid?.(String(read(call)), call),
     ...(rejectsChange && { rejectChange: rejectChange ?? rejectReusedKey }),
+    value: rule.overwrites ? undefined : String(read(call)),
     id: `${rule.followsStripe ? new URL(call.url).host : formatRoute(call)} ${read(call)}`,
   };
 }

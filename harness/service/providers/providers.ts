@@ -127,7 +127,7 @@ const makeFifoRule = (kind: string): KeyRule => ({
 
 const STRIPE_HEADER: KeyRule = {
   read: ({ headers }) => headers["idempotency-key"],
-  advice: "Send an Idempotency-Key header that names the work. The random key that Stripe's SDK adds is not enough.",
+  advice: "Send an Idempotency-Key header that names the work.",
   followsStripe: true,
   rejectChange: rejectReusedKey,
 };

@@ -369,10 +369,12 @@ export class Stubs {
         source: "calls",
         rows: [],
         host: this.mailHosts.get(call) ?? new URL(call.url).hostname,
-        hasIdempotencyKeys: true,
+        idempotencyKeys: [],
         acceptsKeys: this.callsWithKeyRule.has(call),
       };
-      tables[name].hasIdempotencyKeys &&= keyed?.state === "executed";
+      const key = keyed?.state === "executed" ? keyed.key.value : undefined;
+      if (key === undefined) tables[name].idempotencyKeys = undefined;
+      else tables[name].idempotencyKeys?.push(key);
       tables[name].rows.push(readContent(call));
     }
     return tables;

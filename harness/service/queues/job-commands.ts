@@ -28,7 +28,7 @@ export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean
  * Only the scripts with which Bull and BullMQ add a job use a queue's counter. A worker that sends one adds a follow-up
  * job.
  */
-const addsJob = (command: RedisCommand): boolean =>
+export const addsJob = (command: RedisCommand): boolean =>
   listKeys(command).some((key) => hasRole("owns", key) && key.endsWith(":id"));
 
 export const listNonQueueKeys = (command: RedisCommand, job: DequeuedJob): string[] =>

@@ -62,6 +62,10 @@ export const adviseOnFollowUp = (keys: readonly string[]): string | undefined =>
     ? "Add the follow-up job with a `jobId` that names its work, such as `ship-42`: BullMQ rejects integers, and most ids with a colon. The queue ignores that id for as long as it keeps the job, so do not remove it on completion."
     : undefined;
 
+/** The fix for a job that stores something, and adds its follow-up job only if that write was new. */
+export const ALWAYS_ADD_FOLLOW_UP =
+  "Add the follow-up job even if the earlier write is already there. Give it an id that names its work, such as BullMQ's `jobId`, so that the queue ignores a repeat.";
+
 /** Explains a job without an effect: many workers dispatch on a job's name, and ignore names that they do not know. */
 export const adviseOnJobName = ({ work }: AppPlan): string =>
   work.from === "bullmq"

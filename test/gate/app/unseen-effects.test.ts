@@ -13,6 +13,8 @@ test("a redelivery that adds to a text file, a counter in JSON and an SQLite tab
 test("logs, idempotent writes, a delayed job with an id, and a GET that reads pass without any option", async () => {
   const { exitCode, text } = await runSideEffects("logs overwrites insertsOnce remindsOnce reads", "redeliver");
   expect(exitCode, text).toBe(0);
+  expect(text).toContain("Not counted: GET rates.example/latest and file output.ndjson.");
+  expect(text.match(/output\.ndjson/g)).toHaveLength(1);
 });
 
 test("work whose repeat only its author can judge makes the run UNKNOWN, with the options that settle it", async () => {

@@ -7,6 +7,7 @@ vi.setConfig({ testTimeout: 900_000 });
 describe.each([
   ["marker", "worker-kill", "mark the job as done after its call"],
   ["marker", "provider-error", "mark the job as done after its call"],
+  ["followUp", "worker-kill", "Add the follow-up job even if"],
   ["postpone", "worker-kill", "job.moveToDelayed"],
   ["release", "provider-error", "Release the job's lock"],
   ["releaseOrSkip", "provider-error", "in a `finally` block"],
@@ -40,4 +41,38 @@ describe.each([
       const fix = name === "closes" ? expect.stringContaining("Await the call") : undefined;
       expect([exitCode, result.findings[0].story.fix], text).toEqual([1, fix]);
     });
+});
+
+const runAdvised = (worker: string, faults: string) =>
+  runWorkerTest(
+    ["--bullmq", "mail", "--only-faults", faults, "--background-within", "600ms"],
+    `node advised.mjs ${worker}`,
+  );
+
+test("a skipped follow-up job is one defect, at the write that made the retry skip it", async ({ expect }) => {
+  const { stdout, text } = await runAdvised("followUp broken", "redeliver,worker-kill");
+  expect(stdout.match(/^\d+\) /gm), text).toEqual(["1) "]);
+  expect(text).toMatch(/> \d+ \| const storeInvoice/);
+  expect(text).toContain("was paused before it sent the command that adds a job");
+  expect(text).toContain("worker-1 is killed and restarted");
+  expect(text).toContain("Likewise, a job never adds its follow-up job if its worker crashes.");
+});
+
+test.for([
+  ["broken", "provider-reply-lost", /different idempotency keys: "\d+-0" and "\d+-1"/],
+  ["random", "redeliver", /different idempotency keys: "[\w-]+" and "[\w-]+"/],
+] as const)(
+  "a key that changes (%s, %s) is shown, with the advice to keep it",
+  async ([form, fault, keys], { expect }) => {
+    const { text } = await runAdvised(`changedKey ${form}`, fault);
+    expect(text).toMatch(keys);
+    expect(text).toContain("Fix: Derive the key only from the work");
+    expect(text).not.toMatch(/Send an Idempotency-Key|SDK/);
+  },
+);
+
+test("a job that only reads is tested with a slow provider", async ({ expect }) => {
+  const { exitCode, rows, text } = await runAdvised("reads fixed", "provider-error,provider-slow");
+  expect([exitCode, rows], text).toEqual([0, ["not applicable: no call is an effect", "passed: times out"]]);
+  expect(text).not.toContain("after about");
 });

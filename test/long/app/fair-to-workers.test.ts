@@ -14,6 +14,7 @@ test("a counter of attempts is named in the title, with the option that ignores 
   const { text } = await runSideEffects("countsAttempts", "worker-kill", "--bail");
   expect(text).toContain("A job repeats its write to Redis job:*.attempts if its worker crashes");
   expect(text).toContain('ignore: ["Redis job:*.attempts"]');
+  expect(text).toMatch(/> \d+ \| countsAttempts/);
 });
 
 test("the screens lead from a job without its row to a verdict", async () => {

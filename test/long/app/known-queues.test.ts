@@ -40,7 +40,7 @@ test("a delayed follow-up job is named as not tested, and is no repeat", async (
 
 test("a follow-up job with a short delay counts as its origin's work", async () => {
   const { rows, text } = await run("reminds", "second-job,worker-terminate", "--env", "DELAY_MS=1500");
-  expect(text).toContain("POST api.resend.com/emails (2 times)");
+  expect(text).toContain("POST api.resend.com/emails 2 times (stubbed)");
   expect(rows, text).toEqual(["passed: once", "passed: once"]);
 });
 

@@ -64,6 +64,8 @@ export interface JobSummary {
   unusedReads?: string[];
   /** The tables, key patterns and files in which the job left its own data. */
   data: string[];
+  /** The files that the job wrote, but that contain only a log. */
+  logs: string[];
   /** The tables and columns that are not compared. */
   ignored: readonly string[];
   /** True if a known queue would not run the job again after its worker's death. */
@@ -369,6 +371,7 @@ async function listWrittenData(
     calls: nameCalls(true),
     uncountedCalls: [...new Set(nameCalls(false))],
     data: [...Object.keys(stored), ...files.tables],
+    logs: [...files.logs],
   };
   return { tables: [...Object.keys(await player.readEffects()), ...files.tables], keys, summary };
 }

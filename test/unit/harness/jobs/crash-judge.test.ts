@@ -247,11 +247,29 @@ test("the crash test does not crash a worker at a heartbeat write, but does at a
   expect(job).toMatchObject({ states: [{ effectsAfter: [mail] }, steps[2]], heartbeatPlaces: ["beats"] });
 });
 
+/** Records a job that waits in `jobs`. @param key identifies its queue library */
+const recordChanges = (key, steps) => ({
+  empty,
+  queued,
+  states: steps.map((step) => ({ snapshot: claimed, changed: [], effectsBefore: [], ...step })),
+  library: findLibrary([key]),
+});
+
+test("a job lost after its own write is not blamed on the queue library, although the library's write comes next", () => {
+  const job = recordChanges("rq:wip", [
+    { changed: ["jobs"] },
+    { changed: ["invoices"] },
+    { changed: ["rq:queue:mail"] },
+    {},
+  ]);
+  expect(isLossCausedByQueueLibrary(job, 1, [false, true, false, false])).toBe(false);
+});
+
 test("a job lost in a crash is blamed on the queue library only if it could be lost during just one Redis round trip", () => {
-  const job = {
-    states: [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"], effectsBefore: [] })),
-    library: findLibrary(["rq:wip"]),
-  };
+  const job = recordChanges(
+    "rq:wip",
+    [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"] })),
+  );
   expect([0, 1].map((index) => isLossCausedByQueueLibrary(job, index, [true, true, false, false]))).toEqual([
     false,
     false,
@@ -296,10 +314,8 @@ test.each([
 ])(
   "a job lost in a crash is blamed on the queue library only if the library's own next write would have made it recoverable: %s",
   (_, key, closedBy, effectsBefore, expected) => {
-    const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
-    expect(isLossCausedByQueueLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(
-      expected,
-    );
+    const steps = [{ changed: ["jobs"] }, { changed: [closedBy], effectsBefore }, {}];
+    expect(isLossCausedByQueueLibrary(recordChanges(key, steps), 0, [true, false, false])).toBe(expected);
   },
 );
 

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { assembleAppResult } from "../../../../harness/jobs/result/assemble-result.ts";
+import { findRepeatedWrite } from "../../../../harness/jobs/result/crash-steps.ts";
 import { addSteppedRows } from "../../../../harness/jobs/result/worker-test.ts";
 
 /** Builds the result of a run whose baseline passed, and whose crash test had these steps. */
@@ -103,4 +104,21 @@ test.each([
     expect.stringMatching(text),
     blamesClaim,
   ]);
+});
+
+test.each([
+  ["orders.attempts", "worker.js:1"],
+  ["orders.paid", "worker.js:2"],
+  ["audit", "worker.js:3"],
+  ["Redis job:*.attempts", "worker.js:4"],
+  ["orders.id", undefined],
+])("a repeated write to %s is located at the statement that makes it", (name, place) => {
+  const timeline = [
+    "UPDATE orders SET attempts = attempts + 1 WHERE id = 1",
+    'UPDATE "orders" SET status = 2,"paid"=paid + 5 WHERE attempts = 1',
+    "INSERT INTO public.audit (id) VALUES (1)",
+    "HINCRBY job:1 attempts 1",
+  ].map((text, at) => ({ text, place: `worker.js:${at + 1}` }));
+  const differences = [{ field: name, text: `${name}: 2, expected 1` }];
+  expect(findRepeatedWrite({ outcome: "repeated", differences, timeline })?.place).toBe(place);
 });

@@ -8,3 +8,12 @@ test.each([
   const call = "POST api.resend.com/emails";
   expect(adviseOnCalls({ outcome, refusal: 409, after: call, affected: [`the effect "${call}"`] })).toContain(fix);
 });
+
+test.each([
+  [undefined, /^Send an Idempotency-Key header that names the work\. Keep/],
+  [["refund-1-0", "refund-1-1"], /^Derive the key only from the work/],
+  [["stripe-node-retry-a", "stripe-node-retry-b"], /^Stripe's SDK generated these keys/],
+])("the advice for a repeated call fits the keys that it had: %j", (changedKeys, fix) => {
+  const affected = ['the effect "POST api.stripe.com/*/refunds"'];
+  expect(adviseOnCalls({ outcome: "repeated", affected, changedKeys })).toMatch(fix);
+});

@@ -308,11 +308,12 @@ test("after a fault, the advice suggests ignoring a table that only gained rows,
 test.each([true, false])(
   "a repeated external call is blamed on differing idempotency keys only if it sent such keys: %s",
   (hasIdempotencyKeys) => {
-    const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, hasIdempotencyKeys } });
+    const idempotencyKeys = hasIdempotencyKeys ? ["a", "b"] : undefined;
+    const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, idempotencyKeys } });
     const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
     const ruling = judge(twice, [{ order: { mode: "serial", actions: ["pay"] }, outcomes: [once, once] }], RULES);
     const text = explainViolation({ scenario: "default", mode: "retried", actions: ["pay"] }, twice, ruling).join();
-    expect(text.includes("a different Idempotency-Key")).toBe(hasIdempotencyKeys);
+    expect(text.includes('different idempotency keys: "a" and "b"')).toBe(hasIdempotencyKeys);
   },
 );
 
