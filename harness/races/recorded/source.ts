@@ -191,6 +191,7 @@ export class RecordedRequestSource implements ActionSource {
         status,
         origin: rival ? undefined : describeOriginalTestRequest(request),
         hasWritten: wroteElsewhere || fields.some(counts),
+        changedFields: fields.filter(counts),
         priority: { isLikelyToRace: request.hasUnguardedWrite, commands: request.statements.length },
       };
       // Choose the Redis keys to check. If a request also writes rows, check only keys that it reads and then writes,

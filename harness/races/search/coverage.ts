@@ -6,9 +6,12 @@ import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.t
 import { redactAndTruncate } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SearchResultAggregator } from "../../search/tally.ts";
+import { shareAnyResource, toTableId } from "../../service/data/access.ts";
 import { type Answer, isServerError, isSuccess } from "../../service/data/outcome.ts";
+import type { RecordedRequestInfo } from "../../service/scenario/trial.ts";
 import { isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
 import { findTestedProperty } from "./finding.ts";
+import type { ActionProfile } from "./profiler.ts";
 import { FlakyRunError, type Profiler, RestoreFailedError } from "./profiler.ts";
 import type { Run } from "./runner.ts";
 import type { SearchTask } from "./schedules.ts";
@@ -53,6 +56,18 @@ const JOB_WITHOUT_EFFECT_MESSAGE =
 
 export const CHANGES_ONLY_UNCOMPARED_DATA =
   "The request changes only data that is not compared, such as keys with a TTL, times or tokens.";
+
+/** A request that no longer writes to the tables that it changed in the tests has not been tested. */
+function explainRequestWithoutEffect(
+  { changedFields }: RecordedRequestInfo,
+  profiles: readonly ActionProfile[],
+): string {
+  const tables = changedFields.flatMap((field) => field.split(".")).map(toTableId);
+  const writesAgain = tables.length === 0 || profiles.some(({ access }) => shareAnyResource(tables, access.writes));
+  return writesAgain
+    ? CHANGES_ONLY_UNCOMPARED_DATA
+    : "The request changed rows in the tests, but not when it was repeated. The service may remember it in memory.";
+}
 
 export class Coverage {
   /** For each scenario, the actions that could not be tested, each with its reason. */
@@ -141,7 +156,7 @@ export class Coverage {
       const reason = outline.isJob
         ? JOB_WITHOUT_EFFECT_MESSAGE
         : outline.recorded
-          ? CHANGES_ONLY_UNCOMPARED_DATA
+          ? explainRequestWithoutEffect(outline.recorded, all)
           : `No action of the scenario "${outline.name}" changes a row, calls a stub or changes what observe() reads, so nothing was tested. ${next}`;
       this.leaveOut(profiler, action, reason);
     }

@@ -128,6 +128,8 @@ export interface ScenarioOutline {
 export interface RecordedRequestInfo {
   status: number;
   hasWritten: boolean;
+  /** The tables and `table.column` names that the request changed in the tests, except for ignored ones. */
+  changedFields: readonly string[];
   /**
    * Hints for testing likely races first: whether the request read and then wrote the same data without a lock, and how
    * many distinct commands it sent.
