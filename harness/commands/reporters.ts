@@ -91,7 +91,7 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
     try {
       const output =
         (await settled(io.signal, async () =>
-          reporter.onResult?.(result, { ...contextOf(options), hasPage: existsSync(join(folder, PAGE)) }),
+          reporter.onResult?.(result, { ...contextOf(options), hasPage: existsSync(join(folder, PAGE_FILE)) }),
         )) ?? {};
       writeOutput(output, folder, json ? io.stderr : io.stdout);
       written.push(...Object.keys(output.files ?? {}));
@@ -109,7 +109,7 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
   return isWhole;
 }
 
-const PAGE = "report.html";
+export const PAGE_FILE = "report.html";
 export const HTML_REPORTER_NAME = "html";
 
 /** Rewrites report.html for a run in progress, if the user wants that report. */
@@ -149,7 +149,7 @@ function printWritten(
   { reporters, folder, io }: Pick<ReportOptions, "reporters" | "folder" | "io">,
 ): void {
   const pageIsNamed = reporters.some(({ name }) => name === "terminal");
-  for (const file of written.filter((name) => name !== PAGE || !pageIsNamed)) {
+  for (const file of written.filter((name) => name !== PAGE_FILE || !pageIsNamed)) {
     const path = join(folder, file);
     const shown = relative(io.cwd, path);
     io.stderr(`Wrote ${shown.startsWith("..") ? path : shown}\n`);

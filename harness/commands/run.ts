@@ -20,6 +20,7 @@ import type { CommandIo } from "./io.ts";
 import {
   type NamedReporter,
   notifyRunBegin,
+  PAGE_FILE,
   REPORT_FAILED_EXIT_CODE,
   runReporters,
   updateLiveHtmlReport,
@@ -216,6 +217,7 @@ export class Run<Kind extends Result["kind"]> {
     const { id, path } = this.folder;
     const first = resultSoFar(STILL_RUNNING);
     this.folder.writeResult(first);
+    this.#updatePage(first);
     this.#storedAtMs = performance.now();
     this.#resultSoFar = resultSoFar;
     notifyRunBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
@@ -235,10 +237,15 @@ export class Run<Kind extends Result["kind"]> {
     if (!this.#resultSoFar) throw new Error("A run cannot be saved before it has begun.");
     this.#hasSaved = true;
     const result = this.#resultSoFar(reason);
-    const { request, io } = this.#options;
     this.store(result);
-    if (this.#updatesPage)
-      void updateLiveHtmlReport(redactSecretsIn(result), { ...request, folder: this.folder.path, io });
+    this.#updatePage(result);
+  }
+
+  #updatePage(result: ResultOf<Kind>): void {
+    if (!this.#updatesPage) return;
+    const { request, io } = this.#options;
+    const live = { ...redactSecretsIn(result), runningAt: new Date().toISOString() };
+    void updateLiveHtmlReport(live, { ...request, folder: this.folder.path, io });
   }
 
   /**
@@ -290,7 +297,8 @@ export class Run<Kind extends Result["kind"]> {
    */
   #hasRecorded(): boolean {
     if (this.#hasSaved || this.#options.folder !== undefined) return true;
-    return readdirSync(this.folder.path).some((name) => ![PLAN_FILE, RESULT_FILE, GITIGNORE_FILE].includes(name));
+    const ofBegin = [PLAN_FILE, RESULT_FILE, GITIGNORE_FILE, PAGE_FILE];
+    return readdirSync(this.folder.path).some((name) => !ofBegin.includes(name));
   }
 
   /** Performs a write to the run folder, and defers any storage error until the reports have been generated. */

@@ -82,6 +82,8 @@ export const commonResultFields = {
   status: statusSchema,
   /** One or two sentences: why the run has this status, and what to do. */
   statusReason: z.string(),
+  /** When the page of a run that was still in progress was written. Absent in every other result. */
+  runningAt: z.string().optional(),
   seed: z.int(),
   argv: z.array(z.string()),
   /** The values of all options, without passwords. */

@@ -193,6 +193,7 @@ function twice({ ranTwice, fenced }: TrialResult): string {
 /** Reports how many duplicates the "already done?" check and each lock prevented. */
 export function describePreventedDuplicates(result: LockResult): string[] {
   const control = mainBaseline(result);
+  if (control?.jobs.offered === 0) return [];
   const literal = result.arms.find(isBaselineWithoutDoneCheck);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
@@ -221,7 +222,7 @@ function changed(jobs: number): string {
  */
 export function describeDuplicateRateBounds(result: LockResult): string[] {
   const locks = new Set(locksWithoutBaselines(result).map(({ name }) => name));
-  return result.bounds.filter(({ arm }) => locks.has(arm)).map(boundsSentence);
+  return result.bounds.filter(({ arm, jobs }) => locks.has(arm) && jobs.n > 0).map(boundsSentence);
 }
 
 function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: DuplicateRateBounds): string {

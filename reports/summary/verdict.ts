@@ -7,17 +7,29 @@ import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { exploreHeadline } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
-import { escapeAndTruncate, plural } from "../format.ts";
+import { escapeAndTruncate, formatInstant, plural } from "../format.ts";
 import { comparisonVerdict } from "./compare.ts";
 import { convergeHeadline, describeFailedSchedules } from "./converge.ts";
 import { describeFailedLocks, lockRunHeadline as lockHeadline, lockVerdictReason } from "./lock.ts";
 import { mainMatrixFailureCause, matrixStatusLabel, summarizeMatrixResult } from "./matrix.ts";
 
 export function verdictWordingOf(result: Result): VerdictWording {
-  const spoken = speakOfFindings(result);
+  const spoken = result.runningAt ? speakWhileRunning(result, result.runningAt) : speakOfFindings(result);
   if (result.kind !== "lock" || !result.lacksRedis) return spoken;
   const part = result.status === "failed" && spoken.reason ? "reason" : "headline";
   return { ...spoken, [part]: `${spoken[part]} This run was in virtual time, because no Redis was found.` };
+}
+
+function speakWhileRunning(result: Result, updatedAt: string): VerdictWording {
+  const { headline } = speakOfFindings(result);
+  const updated = `This page was written at ${formatInstant(updatedAt)}. Reload it after each round. If that time no longer changes, the run was killed.`;
+  if (result.status === "failed") return { word: undefined, headline, reason: `The run continues. ${updated}` };
+  const isJudged = result.kind !== "lock" || result.parts !== undefined;
+  return {
+    word: "running",
+    headline: isJudged ? headline : "The first round has not been judged yet.",
+    reason: updated,
+  };
 }
 
 function speakOfFindings(result: Result): VerdictWording {

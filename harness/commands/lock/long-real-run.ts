@@ -87,7 +87,7 @@ class LongRealRun {
     const expected = formatDuration(Math.ceil(this.totalMs / 60_000 + 1) * 60_000);
     const folder = formatRunFolderPath({ folder: run.folder.path, cwd: io.cwd });
     io.progress.announce(
-      `This run has ${rounds}, and takes about ${expected}. You can stop it at any time. Its result and report are updated after each round, in ${folder}`,
+      `This run has ${rounds}, and takes about ${expected}. You can stop it at any time. The first round takes longer, because it includes the other tests. The result and report are updated after each round, in ${folder}`,
     );
   }
 

@@ -40,7 +40,9 @@ test(
     writeFileSync(flag, "");
     const report = join(folder, "report.html");
     await until(() => readFileSync(report, "utf8").includes("No check has failed so far, in 1 min 30 s"));
+    expect(readFileSync(report, "utf8")).toContain("<title>running: ");
     const { exitCode, stderr } = await running;
+    expect(readFileSync(report, "utf8")).not.toContain("runningAt");
     expect(stderr).toMatch(/round 3 of 4 .* jobs\/min · acquire p50 .* · duplicates 0 \(no lock: \d+\)/);
     expect(stderr).toContain("Round 4 failed.");
     const result = readResult(folder);
