@@ -5,6 +5,8 @@ import { isUnclear } from "./verdict.ts";
 
 /** The room above the measured change, so that the next run of the same code passes too. */
 const HEADROOM = 1.2;
+/** A figure that does not depend on the machine barely changes between runs. */
+const EXACT_HEADROOM = 1.03;
 
 /** p10 and p95 have no threshold of their own. */
 const toThresholdName = (metric: string): string => metric.replace(/p10$/, "p50").replace(/p95$/, "p99");
@@ -24,7 +26,8 @@ export function suggestAcceptingOptions(
     const name = toThresholdName(metric);
     const worstEnd = better === "lower" ? hi : lo;
     if (worstEnd === null || rule === "count" || !thresholdNames.includes(name)) return undefined;
-    const factor = HEADROOM * (better === "lower" ? 1 + worstEnd : 1 / (1 + worstEnd));
+    const headroom = rule === "exact" ? EXACT_HEADROOM : HEADROOM;
+    const factor = headroom * (better === "lower" ? 1 + worstEnd : 1 / (1 + worstEnd));
     if (!Number.isFinite(factor)) return undefined;
     percents.set(name, Math.max(percents.get(name) ?? 0, 10 * Math.ceil(10 * (factor - 1))));
   }

@@ -68,7 +68,7 @@ test("the suggested thresholds accept a slowdown, but never more duplicates", ()
     return suggestAcceptingOptions(judge(), (thresholds) => judge(thresholds).status === "passed");
   };
   expect(suggest({ acquire: { roundTrips: 2 }, keptShare: 0.35 })).toMatch(
-    /^--threshold acquire.roundTrips=140,fullLoad=\d+$/,
+    /^--threshold acquire.roundTrips=110,fullLoad=\d+$/,
   );
   expect(suggest({ pauseErrors: 100 })).toBeUndefined();
 });
