@@ -108,7 +108,7 @@ export function defaultFaultsSection(): string {
   });
   return [
     "## Default faults of `harness app`",
-    "`harness app` injects these faults by default. Select them by name with `--only-faults` or `--skip-faults`, which take [more names with `--virtual`](commands.md#modes). A [stepped test](app.md#situations) runs one job, and a timed test runs many.",
+    "`harness app` injects these faults by default. Select them by name with `--only-faults` or `--skip-faults`, which take [more names with `--virtual`](commands.md#modes). A [stepped test](app.md#situations) runs one job, and a trial injects one fault while many jobs run.",
     table(["fault", "tested", "effect in a real run", "cause in production"], rows),
   ].join("\n\n");
 }

@@ -15,6 +15,7 @@ export async function printLockPlan(request: LockRequest, io: CommandIo): Promis
   if (request.json && skipped) io.stderr(`Skipped: ${skipped}.\n`);
   if (request.parts)
     io.stderr(`This long run is split into ${request.parts.count} parts with different seeds. This is the first.\n`);
+  if (request.assertions?.length) io.stderr(`Limits: ${request.assertions.map(({ text }) => text).join(", ")}.\n`);
   if (!request.sweep) return;
   const { describeSweepPlan } = await import("../../reports/summary/sweep.ts");
   io.stderr(`${describeSweepPlan(request.sweep)}\n`);

@@ -316,18 +316,10 @@ function williamsSquare(arms: number): number[][] {
 
 /** Caveats about what a plan does not test, which the metrics would not reveal. */
 export function listPlanCaveats(plan: LockPlan): Warning[] {
-  if (findHotKeys(plan)) return [];
-  const notes: string[] = [];
-  if (plan.load.kind === "max") {
-    notes.push(
-      "--rate max measures only performance: workers acquire and release unique keys, without a queue, jobs, a baseline or faults.",
-    );
-  }
-  const anyFault = plan.rounds.some((round) => round.faults.length > 0);
-  if (!anyFault && plan.load.kind === "open") {
-    notes.push("Without faults, the run measures only performance and says nothing about safety.");
-  }
-  return notes.map((text) => warning("lock: performance only", text));
+  if (findHotKeys(plan) || plan.load.kind !== "max") return [];
+  const text =
+    "--rate max measures only performance: workers acquire and release unique keys, without a queue, jobs, a baseline or faults.";
+  return [warning("lock: performance only", text)];
 }
 
 /** The faults of a plan as text. Each round has a line, unless all rounds have the same faults. */
@@ -410,5 +402,9 @@ export function describePlan(
     lines.push("", `round ${round?.round}: trial ${scenario} of ${trial.arms[0]?.name}, ${facts}`);
     lines.push(`  ${formatFaults(round?.faults ?? [], descriptions, { separator: "\n  " })}`);
   }
-  return [...lines, "", ...listPlanCaveats(plan)].join("\n").trimEnd();
+  const lacksFaults = plan.load.kind === "open" && plan.rounds.every(({ faults }) => faults.length === 0);
+  const notes = lacksFaults
+    ? ["Without faults, the run measures only performance and says nothing about safety."]
+    : listPlanCaveats(plan);
+  return [...lines, "", ...notes].join("\n").trimEnd();
 }
