@@ -21,8 +21,8 @@ export function printPlan(
 const MAX_ITEMS = 20;
 
 /**
- * The fields that are set, with `roundMs: 5000` as `round` and `5s`. @param between what separates the objects of a
- * list
+ * The fields that are set, with `roundMs: 5000` as `round` and `5s`.
+ * @param between what separates the objects of a list
  */
 function fieldsOf(fields: object, between = "; "): [name: string, text: string][] {
   return Object.entries(fields).flatMap(([key, value]): [string, string][] => {

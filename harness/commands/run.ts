@@ -275,7 +275,8 @@ export class Run<Kind extends Result["kind"]> {
   }
 
   /**
-   * Builds the partial result of a run that an error ended early. @throws the error, if the run has nothing to report
+   * Builds the partial result of a run that an error ended early.
+   * @throws the error, if the run has nothing to report
    */
   resultAfter(error: unknown): ResultOf<Kind> {
     const folder = this.#folder;

@@ -18,8 +18,8 @@ export interface ReceivedCall {
 
 export interface ScenarioTools {
   /**
-   * Makes a client with cookies of its own. @param defaults apply to each of its requests, such as a header with a
-   * token
+   * Makes a client with cookies of its own.
+   * @param defaults apply to each of its requests, such as a header with a token
    */
   client(defaults?: RequestInit): ScenarioClient;
   /** What the outside services have got so far. A mail has the method `MAIL`, and a `mailto:` URL. */

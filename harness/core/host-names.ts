@@ -14,7 +14,7 @@ const TELEMETRY =
   /\/api\/(\d+|\*)\/(envelope|store)\/$|^[^/]*\/(v1|\*)\/(traces|metrics|logs)$|\/intake\/(v2|\*)\/events$/;
 
 /**
- * Whether a request goes to a telemetry endpoint. @param address a URL path, or a normalized request such as
- * `POST host/api/*`
+ * Whether a request goes to a telemetry endpoint.
+ * @param address a URL path, or a normalized request such as `POST host/api/*`
  */
 export const isTelemetryHost = (address: string): boolean => TELEMETRY.test(address);

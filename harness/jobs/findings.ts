@@ -24,8 +24,8 @@ export const formatJobTitle = (harm: Harm, when: string | undefined): string =>
   `A job ${HARMS[harm].text} ${when ? `if ${when}` : "without any fault"}`;
 
 /**
- * Titles a lost or repeated job. Undefined for a finding of any other check. @param faults the situations that it needs
- * together
+ * Titles a lost or repeated job. Undefined for a finding of any other check.
+ * @param faults the situations that it needs together
  */
 export function titleJobHarm(check: string | undefined, faults: readonly string[]): string | undefined {
   const harm = (["lost", "repeated"] as const).find((one) => HARMS[one].check === check);
@@ -54,8 +54,8 @@ export const adviseOnDeletion = ({ release }: LockHold): string | undefined =>
     : undefined;
 
 /**
- * Chooses the fix for an effect that an effect option observed. @param ofCause the fix for the finding's cause, if that
- * is known
+ * Chooses the fix for an effect that an effect option observed.
+ * @param ofCause the fix for the finding's cause, if that is known
  */
 export function chooseJobFix(
   check: string | undefined,

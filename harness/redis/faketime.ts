@@ -100,8 +100,8 @@ export async function preloadInRedis(
 }
 
 /**
- * Lets a server go through its start-up. It loads modules last, so a missing one ends it. @throws Error if it crashes
- * or hangs before
+ * Lets a server go through its start-up. It loads modules last, so a missing one ends it.
+ * @throws Error if it crashes or hangs before
  */
 async function tryServer(redis: RedisInstallation, preload: string, cwd: string, system: FindSystem): Promise<void> {
   const env = { ...system.env, ...redis.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: preload, FAKETIME: "+60" };
@@ -135,8 +135,8 @@ export async function findFaketime(options: Partial<FindFaketimeOptions>): Promi
 }
 
 /**
- * Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder. @throws Error with
- * the reason
+ * Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder.
+ * @throws Error with the reason
  */
 export async function prepareFaketime(options: FindFaketimeOptions): Promise<string> {
   const { supervisor, system = thisMachine(supervisor) } = options;

@@ -135,8 +135,8 @@ function runFolder(path: string, id: string, latest: LatestLink, project?: strin
 }
 
 /**
- * The text of a result, for result.json and for `--json`. @throws ZodError if the result does not fit the schema, for
- * example because of NaN
+ * The text of a result, for result.json and for `--json`.
+ * @throws ZodError if the result does not fit the schema, for example because of NaN
  */
 export function serializeResult(result: Result): string {
   return `${JSON.stringify(resultSchema.parse(redactSecretsIn(result)), null, 1)}\n`;

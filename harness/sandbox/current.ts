@@ -69,8 +69,8 @@ export const isInPrivateNetwork = (): boolean => currentSandbox()?.network === "
 export const isNetworkIsolated = (): boolean => (currentSandbox()?.network ?? "host") !== "host";
 
 /**
- * Tells the guard about a server of the run that no Node process has bound. @param endpoint `host:port`, or a socket's
- * path
+ * Tells the guard about a server of the run that no Node process has bound.
+ * @param endpoint `host:port`, or a socket's path
  */
 export function allowRunServer(endpoint: string): void {
   const folder = currentSandbox()?.folder;

@@ -108,8 +108,8 @@ function defineFunctions(isMachineRoot: boolean): string {
 }
 
 /**
- * Makes the files that one mount needs, and returns its line of the script. @param at numbers the mount's files in the
- * store
+ * Makes the files that one mount needs, and returns its line of the script.
+ * @param at numbers the mount's files in the store
  */
 function prepare(placement: Placement, at: number, store: string): string {
   const { path } = placement;

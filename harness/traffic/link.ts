@@ -411,7 +411,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   }
 
   /**
-   * Closes the connection gracefully, like a server that shuts down. @param lastWords final bytes to send to the client
+   * Closes the connection gracefully, like a server that shuts down.
+   * @param lastWords final bytes to send to the client
    */
   hangUp(lastWords?: Buffer): void {
     if (this.isCut) return;

@@ -69,8 +69,8 @@ export function compareRoundTimings(
 }
 
 /**
- * Real timings count only if PINGs were timed with them. @param benchmark one without recorded stalls, whose slices
- * serve as rounds
+ * Real timings count only if PINGs were timed with them.
+ * @param benchmark one without recorded stalls, whose slices serve as rounds
  */
 function readCalls(
   { arm, result }: LockMeasurements,

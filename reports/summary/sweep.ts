@@ -54,8 +54,8 @@ export const listSweepSeries = ({ points }: ParameterSweep): SweepPoint[][] =>
   );
 
 /**
- * The one-line verdict of a `harness lock --sweep` report. @param nameArm returns the display name of a lock or
- * baseline
+ * The one-line verdict of a `harness lock --sweep` report.
+ * @param nameArm returns the display name of a lock or baseline
  */
 export function sweepHeadline(sweep: ParameterSweep, nameArm: (point: SweepPoint) => string): string {
   const arms = listSweepSeries(sweep).map(([first]) => first!);

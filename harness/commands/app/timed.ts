@@ -50,7 +50,8 @@ function coversTimedKills({ effects, check, never = [] }: AppPlan, { crashSteps,
 }
 
 /**
- * Resolves with what was recorded, even if the run is interrupted. @throws HarnessError if the program cannot be tested
+ * Resolves with what was recorded, even if the run is interrupted.
+ * @throws HarnessError if the program cannot be tested
  */
 export async function runTimedRows({ request, run, io, seen, ...options }: TimedRun): Promise<TimedObservations> {
   const { plan } = request;

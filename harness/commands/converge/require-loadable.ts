@@ -4,8 +4,8 @@ import { probeModule } from "../module-probe.ts";
 import { userModulePath } from "./emit-test.ts";
 
 /**
- * Returns a CRDT whose module loads in a child process. @throws UsageError if the module exits, crashes or never
- * finishes loading
+ * Returns a CRDT whose module loads in a child process.
+ * @throws UsageError if the module exits, crashes or never finishes loading
  */
 export async function requireLoadableCrdt(ref: CrdtRef): Promise<CrdtRef> {
   if (userModulePath(ref) === undefined) return ref;

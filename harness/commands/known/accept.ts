@@ -38,7 +38,8 @@ export interface AcceptFindingsRequest {
 }
 
 /**
- * Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError
+ * Writes the findings of a run into the file of known findings. Resolves with what to tell the user.
+ * @throws UsageError
  */
 export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: CommandIo): Promise<string> {
   const result = readResult(request.folder);

@@ -105,8 +105,8 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
 /**
- * Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or
- * UnavailableError
+ * Validates the options of `harness lock` and builds its plan, without starting the run.
+ * @throws UsageError or UnavailableError
  */
 export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
   const { options, adjustments } = completeLockOptions(given, context);
@@ -160,8 +160,8 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
 }
 
 /**
- * Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws
- * UsageError
+ * Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value.
+ * @throws UsageError
  */
 function completeLockOptions(
   given: LockOptions,

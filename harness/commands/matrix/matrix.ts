@@ -89,8 +89,8 @@ interface MatrixRequest extends ResolvedCommandOptions {
 }
 
 /**
- * Validates the options of `harness matrix` and builds its plan, without starting the run. @throws UsageError or
- * UnavailableError
+ * Validates the options of `harness matrix` and builds its plan, without starting the run.
+ * @throws UsageError or UnavailableError
  */
 export async function makeMatrixRequest(options: MatrixFlags, context: CommandRequestContext): Promise<MatrixRequest> {
   const { values, origins } = options;

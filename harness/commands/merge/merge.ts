@@ -252,8 +252,8 @@ function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): Matri
 }
 
 /**
- * Collects the outcome of each lock/scenario pair from the matrix's shards. @throws UsageError if a pair ran in two
- * shards
+ * Collects the outcome of each lock/scenario pair from the matrix's shards.
+ * @throws UsageError if a pair ran in two shards
  */
 function unite(parts: readonly MatrixPart[], cells: readonly LockScenarioCell[]): Map<string, MatrixCellOutcome> {
   const outcomes = new Map<string, MatrixCellOutcome>();

@@ -29,8 +29,8 @@ const DATABASES = 16;
 class Hang extends Error {}
 
 /**
- * Awaits a step with a timeout. @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's
- * keys
+ * Awaits a step with a timeout.
+ * @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's keys
  */
 async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
   const value = await awaitWithIdleTimeout(WAIT_MS, Promise.resolve(step));

@@ -31,7 +31,8 @@ function* readOutputs(folder: string, isOutput = false): Generator<string> {
 }
 
 /**
- * Applies the refusals of this process's sandbox to a result. @param runFolder holds the output of the user's programs
+ * Applies the refusals of this process's sandbox to a result.
+ * @param runFolder holds the output of the user's programs
  */
 export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: string, cwd: string): Judged {
   const settings = currentSandbox();
@@ -44,8 +45,8 @@ export function judgeRefusals<Judged extends Result>(result: Judged, runFolder: 
 }
 
 /**
- * A pass becomes UNKNOWN, and so does a failure that a refusal may have caused. @param explained one line for each
- * refusal
+ * A pass becomes UNKNOWN, and so does a failure that a refusal may have caused.
+ * @param explained one line for each refusal
  */
 export function applyRefusals<Judged extends Result>(result: Judged, explained: readonly string[]): Judged {
   const { status, statusReason, properties = [] } = result;

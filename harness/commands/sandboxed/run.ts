@@ -74,7 +74,8 @@ async function serve(
   const { progress, signal, cwd, argv, colour, width, isTerminal = false } = io;
   const told = new Set<string>();
   /**
-   * Explains the refusals that have not been explained yet. @param output may quote the errors of the user's programs
+   * Explains the refusals that have not been explained yet.
+   * @param output may quote the errors of the user's programs
    */
   function explain(output: string): string[] {
     const refusals = [

@@ -242,8 +242,9 @@ export function recordSearchOrReplay(
 type StoredFindings = Pick<SimulationResult, "counterexample" | "further">;
 
 /**
- * Writes each finding's files. @param earlier the previously stored findings, whose files are deleted because findings
- * may be renumbered or withdrawn
+ * Writes each finding's files.
+ * @param earlier the previously stored findings, whose files are deleted because findings may be renumbered or
+ * withdrawn
  */
 function storeFindings(
   [first, ...others]: readonly ConfirmedViolation[],

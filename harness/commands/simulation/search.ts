@@ -22,8 +22,8 @@ export function searchVirtually(
 }
 
 /**
- * Replays one schedule in virtual time. @param use receives the replay, and can check other runs of the schedule until
- * it resolves
+ * Replays one schedule in virtual time.
+ * @param use receives the replay, and can check other runs of the schedule until it resolves
  */
 export async function replayVirtually<Result>(
   simulation: SimulationRef,

@@ -37,8 +37,8 @@ const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
 };
 
 /**
- * Runs each action without faults, to learn how the application behaves. @throws UsageError if its definition is wrong,
- * or it uses real I/O
+ * Runs each action without faults, to learn how the application behaves.
+ * @throws UsageError if its definition is wrong, or it uses real I/O
  */
 export async function profileApplication(
   adapter: PreparedAdapter,

@@ -75,8 +75,8 @@ export class WebTraffic {
   }
 
   /**
-   * Sends the server's response, if its client still waits for it. @param request undefined for a duplicate of a
-   * request
+   * Sends the server's response, if its client still waits for it.
+   * @param request undefined for a duplicate of a request
    */
   respond(client: Device, request: ApiRequest | undefined, response: HttpResponse): void {
     const { rest, ...head } = response;

@@ -66,8 +66,8 @@ const REQUIRED_METHODS = ["apply", "export", "receive", "value", "save"] as cons
 const OPTIONAL_METHODS = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
 
 /**
- * Validates the object that an adapter's `create()` returned. @throws UsageError if a replica method is missing or not
- * a function
+ * Validates the object that an adapter's `create()` returned.
+ * @throws UsageError if a replica method is missing or not a function
  */
 export function checkReplica(replica: unknown): AsyncReplica {
   const refuse = (message: string) => new UsageError(message, { code: "BAD_ADAPTER" });
@@ -95,8 +95,8 @@ export class AsyncAdapterError extends UsageError {
 }
 
 /**
- * Asserts that a replica's read-only method returned synchronously, and returns its result. @throws AsyncAdapterError
- * if it is a promise
+ * Asserts that a replica's read-only method returned synchronously, and returns its result.
+ * @throws AsyncAdapterError if it is a promise
  */
 export function assertSynchronous<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
   if (answer instanceof Promise) {

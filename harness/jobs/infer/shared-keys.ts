@@ -15,8 +15,9 @@ export class QueueMismatchDetector {
   private readonly keys = { producer: new Map<string, () => boolean>(), worker: new Map<string, () => boolean>() };
 
   /**
-   * Records the keys that a client used. @param isConfirmed checks the sender later, because a worker's first command
-   * may be seen before its connection is identified
+   * Records the keys that a client used.
+   * @param isConfirmed checks the sender later, because a worker's first command may be seen before its connection is
+   * identified
    */
   note(sender: "producer" | "worker", keys: readonly string[], isConfirmed = (): boolean => true): void {
     for (const key of keys) this.keys[sender].set(key, isConfirmed);

@@ -183,8 +183,8 @@ function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?
 }
 
 /**
- * The duration of the machine stall that an event records, or 0. @param worker counts only stalls that could delay this
- * worker
+ * The duration of the machine stall that an event records, or 0.
+ * @param worker counts only stalls that could delay this worker
  */
 function readStallMs(event: AppEvent, worker?: number): number {
   if (event.op === "sample") return event.detail.loopDelayMaxMs;

@@ -38,7 +38,8 @@ export function makeFaultContext(run: {
 }
 
 /**
- * Expands a fault plan into concrete faults, each targeting only the servers to which it applies. @throws UsageError
+ * Expands a fault plan into concrete faults, each targeting only the servers to which it applies.
+ * @throws UsageError
  */
 export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
   const { postgresNode, topology, counts } = context;

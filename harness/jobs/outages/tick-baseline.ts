@@ -24,8 +24,8 @@ const FIRST_EFFECT_TIMEOUT_MS = 15_000;
 const MAX_STARTUP_MARGIN_MS = 6_000;
 
 /**
- * Lets a cron job run without faults on the fake clock, to measure its timing and locking. @throws UsageError if the
- * job does not run when due
+ * Lets a cron job run without faults on the fake clock, to measure its timing and locking.
+ * @throws UsageError if the job does not run when due
  */
 export async function runCronBaseline(testbed: RealTestbed, ticks: TickRunner): Promise<void> {
   const { tickProfile } = ticks;

@@ -38,8 +38,8 @@ export function findLongCronIntervalMs(plan: AppPlan): number | undefined {
 }
 
 /**
- * Creates the fake clock for one set of servers. Resolves with undefined if libfaketime is missing. @throws
- * UnavailableError if `--due` needs it
+ * Creates the fake clock for one set of servers. Resolves with undefined if libfaketime is missing.
+ * @throws UnavailableError if `--due` needs it
  */
 export async function openMovedClock(
   plan: AppPlan,
@@ -69,8 +69,8 @@ export function chooseClockStartMs(timetable: Timetable, nowMs: number): number 
 }
 
 /**
- * Returns the environment variables that put Redis on the fake clock. @throws UnavailableError if this Redis cannot use
- * it
+ * Returns the environment variables that put Redis on the fake clock.
+ * @throws UnavailableError if this Redis cannot use it
  */
 export async function makeRedisClockEnv(clock: MovedClock, redis: RedisInstallation): Promise<Record<string, string>> {
   return await clock.makeRedisEnvironment(redis).catch((error: unknown) => {

@@ -9,8 +9,8 @@ import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
   /**
-   * Called for each lock operation. @param atNs when the server executed it; times are unique, which preserves the
-   * order
+   * Called for each lock operation.
+   * @param atNs when the server executed it; times are unique, which preserves the order
    */
   onStep(step: LockStep, atNs: number): void;
   /** Called for every command that Redis executes for the program, including commands inside Lua scripts. */

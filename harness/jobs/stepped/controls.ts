@@ -23,7 +23,8 @@ const HELD_REPLY_MS = 300;
 
 /**
  * Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between
- * runs. @throws UntestableJob
+ * runs.
+ * @throws UntestableJob
  */
 export async function rerunJob(
   testbed: CrashTestbed,

@@ -78,8 +78,8 @@ const PERIODIC_AFTER_IDLE_MS = 500;
 const MAX_SNAPSHOTS_PER_REPEATED_WRITE = { job: 6, background: 1 };
 
 /**
- * Runs one job command by command, and snapshots the data after each write. @throws UntestableJob if the job cannot be
- * run that way
+ * Runs one job command by command, and snapshots the data after each write.
+ * @throws UntestableJob if the job cannot be run that way
  */
 export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const { deployment } = testbed;

@@ -221,8 +221,8 @@ export class CronWorkload {
   }
 
   /**
-   * Throws a UsageError if the program does not run at the times that the user gave in `--due`. @throws UsageError if
-   * the program's cron schedule differs from `--due`
+   * Throws a UsageError if the program does not run at the times that the user gave in `--due`.
+   * @throws UsageError if the program's cron schedule differs from `--due`
    */
   checkTimetable(): void {
     const { plan, recorder } = this.service;

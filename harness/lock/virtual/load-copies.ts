@@ -90,8 +90,8 @@ const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
 
 /**
- * Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host
- * names
+ * Loads the lock, the job and the queue for each worker, with everything that they import.
+ * @param hosts their host names
  */
 export async function loadModulesPerSimulatedProcess(
   { workers, ...paths }: Paths & { workers: number },

@@ -177,8 +177,8 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
 }
 
 /**
- * Also rejects a lock that calls its job twice, because `--rate max` has no jobs check that could report it. @throws
- * LockContractError
+ * Also rejects a lock that calls its job twice, because `--rate max` has no jobs check that could report it.
+ * @throws LockContractError
  */
 function validateCycleRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   if (readErrorOfLockResult(validateReleaseResult(answer, path)) === CALLED_TWICE) throw calledTwiceError(path);

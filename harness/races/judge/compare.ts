@@ -40,8 +40,8 @@ export const isTableIgnored = (name: string, { host }: Table, { ignored }: Field
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
 
 /**
- * Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id
- * refers to
+ * Formats a value, with `*` for fields that differ in every run.
+ * @param resolve describes the row that a generated id refers to
  */
 export function formatMasked(
   value: unknown,

@@ -13,7 +13,8 @@ const WAIT_AFTER_SETUP_MS = 1_100;
 
 /**
  * Loads a scenario file for a run on real processes. A scenario whose setup sends requests gets its own instance of the
- * service. @throws UsageError
+ * service.
+ * @throws UsageError
  */
 export async function openScenarioFile(written: string, cwd: string): Promise<ActionSource> {
   const scenarios = await loadScenarios(written, cwd, importTypeScript);

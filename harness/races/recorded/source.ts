@@ -103,8 +103,8 @@ export class RecordedRequestSource implements ActionSource {
   private replayed: string[] = [];
 
   /**
-   * Prepares to record the test `command`. `scenario` is an optional file with stubs and fields to ignore. @throws
-   * UsageError
+   * Prepares to record the test `command`. `scenario` is an optional file with stubs and fields to ignore.
+   * @throws UsageError
    */
   static async open(
     command: string,
@@ -306,7 +306,8 @@ export class RecordedRequestSource implements ActionSource {
 
   /**
    * Runs the tests. Failures are tolerated, because in-process mocks have no effect once another process serves the
-   * requests. @throws UsageError
+   * requests.
+   * @throws UsageError
    */
   private async runTests(
     deployment: Deployment,

@@ -143,8 +143,8 @@ export class Findings {
   }
 
   /**
-   * Records a violation, and resolves with true if it is confirmed as a new finding. @param repairWaitMs replaces the
-   * full recovery time
+   * Records a violation, and resolves with true if it is confirmed as a new finding.
+   * @param repairWaitMs replaces the full recovery time
    */
   async addViolation(
     profiler: Profiler,
@@ -271,8 +271,8 @@ export class Findings {
   }
 
   /**
-   * Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail. @throws
-   * HarnessError
+   * Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail.
+   * @throws HarnessError
    */
   private async reproduce(occurrence: ViolationOccurrence): Promise<ConfirmedViolation | "not again" | undefined> {
     const { profiler, schedule, violation, foundAfter } = occurrence;

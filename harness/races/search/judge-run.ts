@@ -54,8 +54,8 @@ export const runSchedule = (
 ): Promise<Run> => profiler.play(schedule, { probe: findActionToRepeatAfterFault(schedule.trial), ...hints }, options);
 
 /**
- * Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs. @throws
- * BaselineFailedError, FlakyRunError
+ * Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs.
+ * @throws BaselineFailedError, FlakyRunError
  */
 export async function runAndCheckSchedule(
   profiler: Profiler,

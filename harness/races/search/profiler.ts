@@ -249,8 +249,8 @@ export class Profiler {
   }
 
   /**
-   * Runs the actions without injecting faults. @throws BaselineFailedError if the run ends early, for example by a
-   * crash
+   * Runs the actions without injecting faults.
+   * @throws BaselineFailedError if the run ends early, for example by a crash
    */
   private async playWithoutFaults(
     mode: Mode,

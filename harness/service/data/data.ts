@@ -87,8 +87,8 @@ export class Databases {
   }
 
   /**
-   * Lists the user's database names by OID. @param wanted the OID of a database to include even if the tests dropped it
-   * and Holdfast kept a copy
+   * Lists the user's database names by OID.
+   * @param wanted the OID of a database to include even if the tests dropped it and Holdfast kept a copy
    */
   async listDatabases(wanted = 0): Promise<Map<number, string>> {
     const listed = await this.server?.connection.query({ name: "databases", text: LIST_DATABASES, values: [wanted] });

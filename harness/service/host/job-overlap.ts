@@ -120,8 +120,8 @@ export class JobOverlapper {
   }
 
   /**
-   * Runs the first producer and its job up to the planned pause. @param staysHeld whether the job is only taken, and
-   * not begun
+   * Runs the first producer and its job up to the planned pause.
+   * @param staysHeld whether the job is only taken, and not begun
    */
   private async startFirst(
     first: TimedAction,
@@ -146,8 +146,8 @@ export class JobOverlapper {
   }
 
   /**
-   * Waits until the second job has ended, or waits for something that the first one holds. @param order excludes its
-   * follow-up jobs
+   * Waits until the second job has ended, or waits for something that the first one holds.
+   * @param order excludes its follow-up jobs
    */
   private async awaitSecond({ backgroundMs }: TimedAction, sentBefore: number, order?: FollowUpOrder): Promise<void> {
     const { testbed, deliveries } = this;

@@ -9,8 +9,8 @@ import { NAME_SERVER_ADDRESS, STUB_ADDRESS } from "../../sandbox/private-network
 const DNS_PORT = 53;
 
 /**
- * Answers an A query with the stubs' address, and any other query with no records. @throws Error if the query is
- * malformed
+ * Answers an A query with the stubs' address, and any other query with no records.
+ * @throws Error if the query is malformed
  */
 function answerQuery(query: Buffer, onLookup: (host: string) => void): Buffer {
   const { id, questions = [] } = dns.decode(query);

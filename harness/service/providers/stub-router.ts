@@ -230,8 +230,8 @@ export class StubRouter {
   }
 
   /**
-   * Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP
-   * proxy request
+   * Routes a connection to its stub.
+   * @param place the stub's address, or undefined if the client names it in an HTTP proxy request
    */
   private accept(socket: Socket, sender: SendingProcess, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;

@@ -76,8 +76,8 @@ export class QueuedJob {
   private readonly notifications: ReadonlyMap<string, string>;
 
   /**
-   * Reads everything stored since the snapshot, including data unrelated to the job. @param notifications the NOTIFY
-   * payloads that workers received
+   * Reads everything stored since the snapshot, including data unrelated to the job.
+   * @param notifications the NOTIFY payloads that workers received
    */
   static async read(data: Databases, before: Snapshot, notifications: ReadonlyMap<string, string>): Promise<QueuedJob> {
     const keys = [...(await listKeyCopies(data.redis))]

@@ -6,7 +6,8 @@ import { refuseLargeFile } from "../../core/text-file.ts";
 export const scenarioError = (message: string): UsageError => new UsageError(message, { code: "BAD_SIMULATION" });
 
 /**
- * Resolves the `--scenario` argument, which is `FILE` or `FILE#exportName`. @throws UsageError if there is no such file
+ * Resolves the `--scenario` argument, which is `FILE` or `FILE#exportName`.
+ * @throws UsageError if there is no such file
  */
 export function findScenarioFile(written: string, cwd: string): { path: string; member: string | undefined } {
   const [, file = written, member] = /^(.+)#([\w$]+)$/.exec(written) ?? [];

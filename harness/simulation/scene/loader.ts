@@ -309,8 +309,8 @@ export class Loader {
   }
 
   /**
-   * Evaluates the main file of the process, and gives its exports. @param preloads files to run first, as
-   * `node --import` does
+   * Evaluates the main file of the process, and gives its exports.
+   * @param preloads files to run first, as `node --import` does
    */
   start(file: string, preloads: readonly string[] = []): Promise<unknown> {
     this.mainFile = file;

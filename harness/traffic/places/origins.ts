@@ -65,7 +65,8 @@ export class CallOriginReader {
   }
 
   /**
-   * Finds the call site of the running code. @param before the call site of the promise whose continuation is running
+   * Finds the call site of the running code.
+   * @param before the call site of the promise whose continuation is running
    */
   read(event: number, before: CallOrigin | undefined): CallOrigin {
     const origin: CallOrigin = {

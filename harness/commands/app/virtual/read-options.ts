@@ -26,8 +26,8 @@ export const SERVICE_OPTIONS = [
 const commandSchema = z.union([z.string().transform((line) => [line]), z.array(z.string())]).default([]);
 
 /**
- * Builds the plan and mode from service options, as stored in a counterexample or passed to `simulateApp`. @throws
- * UsageError
+ * Builds the plan and mode from service options, as stored in a counterexample or passed to `simulateApp`.
+ * @throws UsageError
  */
 export function parseServiceOptions(
   { command: given, ...options }: AppInVirtualTime,

@@ -58,8 +58,8 @@ function makeSample({ name, type, category, firstLabel }: Column): string {
 const quoteName = (name: string): string => (/^[a-z]+(_[a-z]+)+$|^id$/.test(name) ? name : pg.escapeIdentifier(name));
 
 /**
- * Drafts the INSERTs of a table's rows, after those of the rows that they refer to. @param given the expressions of
- * some columns
+ * Drafts the INSERTs of a table's rows, after those of the rows that they refer to.
+ * @param given the expressions of some columns
  */
 async function draftInserts(
   database: JournaledDatabase,

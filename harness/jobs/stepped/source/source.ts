@@ -156,7 +156,8 @@ export class JobSource implements ActionSource {
 
   /**
    * Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored
-   * except the job itself. @throws UsageError
+   * except the job itself.
+   * @throws UsageError
    */
   async setUp(deployment: Deployment): Promise<Map<string, Checkpoint>> {
     const { data, traffic, testbed, player, processes, effects, options } = deployment;

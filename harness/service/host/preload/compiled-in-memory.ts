@@ -11,8 +11,8 @@ export function keepSourceMapsOfLoader(): void {
 }
 
 /**
- * Maps a position in executed code to the original `file:line`. Undefined for code that the compiler added. @param
- * column 1-based
+ * Maps a position in executed code to the original `file:line`. Undefined for code that the compiler added.
+ * @param column 1-based
  */
 export function locateExecutedCode(file: string, line: number, column: number): string | undefined {
   const map = findPackageOfFile(file) ? undefined : findSourceMap(file);
