@@ -53,6 +53,7 @@ function showOutcome({ state, outcome, detail, conditions = [] }: WorkerTest["ro
 
 function showTrial({
   offered,
+  refused,
   lost,
   twice,
   recoveredAfterMs,
@@ -69,7 +70,7 @@ function showTrial({
   if (harm) return harm === "violation" ? { text: `✗ ${text}`, tone: "bad" } : `${text} (not guaranteed)`;
   if (!struck) return "not tested";
   const facts = [
-    !isUncounted && `${plural(offered, "job")} once`,
+    !isUncounted && `${plural(offered - refused, "job")} once`,
     typeof recoveredAfterMs === "number" && `recovered after ${formatDuration(recoveredAfterMs)}`,
   ];
   return { text: `✓ ${facts.filter(Boolean).join(", ") || "no failure"}`, tone: "good" };

@@ -102,7 +102,8 @@ export function openQueue(
             throw new UsageError(`--bullmq ${name}: a job cannot be added: ${messageOf(error)}`, {
               code: "START_FAILED",
             });
-          if (!/READONLY|LOADING|OOM|MISCONF|BUSY|CLUSTERDOWN/.test(messageOf(error))) return false;
+          // Redis has refused the job, so a retry cannot add it twice. After any other error, the job may exist.
+          if ((error as Error).name !== "ReplyError") return false;
         }
         await sleepUnlessAborted(RETRY_MS, signal);
       }
