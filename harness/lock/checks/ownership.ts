@@ -244,7 +244,12 @@ function diagnose(
       `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
-  if (verb === "extended" && !change.isChecked && isSentByAcquire(round, change))
+  if (
+    verb === "extended" &&
+    /EXPIRE/.test(command) &&
+    !change.isChecked &&
+    isSentByRefusedAcquire(round, entry, change)
+  )
     return provenCause(
       `An acquire sends ${command} even if it did not get the key.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
@@ -279,20 +284,27 @@ function diagnose(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Generate a new random token for each acquire, such as a random UUID.",
     );
-  const isOfSameProcess = entry.written.worker === change.worker;
+  // The sender's own key had another token, and the one that it sent belongs to a job of the same process.
+  const isOfSameProcess = ownKey !== undefined && entry.written.worker === change.worker;
   return observation(
     "The ownership check passed because the lock sent the other holder's token.",
     isOfSameProcess ? "Keep each acquire's token in a local variable, not in an object that jobs share." : undefined,
   );
 }
 
-/** True if the command belongs to an acquire, because its sender was acquiring a lock and had not held one yet. */
-function isSentByAcquire(round: LockRound, { atNs, worker: sender, event }: AppliedKeyChange): boolean {
+/** True if the command's sender was acquiring a lock, and had never written this key. */
+function isSentByRefusedAcquire(
+  round: LockRound,
+  entry: KeyLifetime,
+  { atNs, worker: sender, event }: AppliedKeyChange,
+): boolean {
   const isAcquiring = acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
     ({ execution }) => execution.worker === sender,
   );
-  const hasHeld = round.holds.some(({ execution, startNs }) => execution.worker === sender && startNs <= atNs);
-  return isDirectClientCommand(event) && isAcquiring && !hasHeld;
+  const hasWritten = round
+    .entriesNamed(lockNameOf(entry))
+    .some(({ written }) => written.worker === sender && written.atNs <= atNs);
+  return isDirectClientCommand(event) && isAcquiring && !hasWritten;
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */
