@@ -407,7 +407,8 @@ export class JobDeliveryController implements JobDelivery {
     traffic.gate.open();
     await thaw();
     this.expectedFinalCommands = 2;
-    if (mode === "redelivered-and-killed") {
+    // A second worker that still waits for the lock has not skipped the job, and may outwait this run.
+    if (mode === "redelivered-and-killed" && hasEnded) {
       traffic.addTimelineEntry(pause!.sender, "life", "is killed and restarted");
       pause!.kill();
     } else pause?.release();

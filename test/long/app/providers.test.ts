@@ -11,6 +11,8 @@ function runOrders(handler: string, fault: string, isFixed: boolean, ...more: st
     ? ["--start", `node orders.mjs ${handler} add {id}`]
     : ["--bullmq", "orders"];
   const options = [...source, "--only-faults", fault, "--env", `FIXED=${Number(isFixed)}`, ...more];
+  // These handlers ignore the reply to their GET, which could therefore be an effect.
+  if (["variable", "abandons"].includes(handler)) options.push("--assume", "read=GET crm.example/templates");
   return runWorkerTest([...options, "--background-within", "1s"], `node orders.mjs ${handler}`);
 }
 
