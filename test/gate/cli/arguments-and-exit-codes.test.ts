@@ -37,7 +37,7 @@ describe("CLI basics", () => {
 
   test("'lock --help' and 'help lock' print the same help", async () => {
     const { stdout } = await harness(["lock", "--help"]);
-    expect(stdout).toContain("--job-time DISTRIBUTION");
+    expect(stdout).toContain("--assert LIMIT");
     expect((await harness(["help", "lock"])).stdout).toBe(stdout);
   });
 

@@ -58,14 +58,11 @@ const send = ({ id }) => fetch("https://api.resend.com/emails", { method: "POST"
 new Worker("mail", async (job) => void (await send(job)), { connection: address });`;
 
 test.for([
-  ["stepped jobs", ["--only-faults", "redeliver"], "PASSED"],
-  ["timed trials", ["--faults", "none"], "The baseline without faults passed"],
-])(
-  "without namespaces, the Redis of %s refuses a stranger, but not the program's clients",
-  async ([, faults, text]) => {
-    const cwd = project({ "worker.mjs": WORKER }, ["bullmq"]);
-    const words = ["app", "--bullmq", "mail", "--workers", "1", ...faults, "--", "node", "worker.mjs"];
-    const { said } = await harness(words, cwd, forbidNamespaces());
-    expect(said).toContain(text);
-  },
-);
+  ["stepped jobs", ["--only-faults", "redeliver"]],
+  ["timed trials", ["--faults", "none"]],
+])("without namespaces, the Redis of %s refuses a stranger, but not the program's clients", async ([, faults]) => {
+  const cwd = project({ "worker.mjs": WORKER }, ["bullmq"]);
+  const words = ["app", "--bullmq", "mail", "--workers", "1", ...faults, "--", "node", "worker.mjs"];
+  const { exitCode, said } = await harness(words, cwd, forbidNamespaces());
+  expect(exitCode, said).toBe(0);
+});
