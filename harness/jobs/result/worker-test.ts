@@ -362,7 +362,8 @@ function explainVerdict(
   const worst = own.find((one) => one.state === "violated") ?? own.find((one) => one.state === "not tested");
   if (worst) return worst.message;
   const hasFaults = timed.trials?.some(({ fault }) => fault) || (timed.status === "unknown" && !plan.workerFaults);
-  return hasFaults ? timed.statusReason : `Injected faults: ${listSteppedFaults(plan).join(", ")}.`;
+  const stepped = listSteppedFaults(plan);
+  return hasFaults || stepped.length === 0 ? timed.statusReason : `Injected faults: ${stepped.join(", ")}.`;
 }
 
 /** @param timed the result of the timed trials, which is empty if the run had none */
