@@ -18,7 +18,7 @@ export const startup: Benchmark = {
     const [bareMs, helpMs] = [median(bare), median(help)];
     const measured = `${helpMs.toFixed(0)} ms`;
     const peer = `bare Node ${bareMs.toFixed(0)} ms`;
-    return [{ name: "harness --help", measured, peer, ratio: helpMs / bareMs, goal: { atMost: 4 } }];
+    return [{ name: "harness --help", measured, peer, ratio: helpMs / bareMs, goal: { atMost: 2 } }];
   },
 };
 
