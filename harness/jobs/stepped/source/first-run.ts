@@ -41,6 +41,9 @@ const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
 
 const USE_UUID = "The job needs a UUID as its id. In --data, write {uuid} instead of {id}.";
 
+const UNFINISHED = "The job did not finish, even";
+const USE_SMALLER_JOB = "If the job is only slow, give it less work, because this test runs it many times.";
+
 const suggestStubFile = (host: string): string =>
   `save this as stubs.mjs, adapt the reply, and add --scenario stubs.mjs:\n  export default { services: { "${host}": () => Response.json({ id: "1" }) } };`;
 
@@ -132,7 +135,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
       if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
     }
     if (stubs.hasDefaults && jobs.some((job) => isRunning(job) && fed.some(({ name }) => name === job.queue)))
-      return ["The job did not finish, even", undefined];
+      return [UNFINISHED, undefined];
     const isGivenUp = created.some(
       (key) => hasRole("owns", key) && (hasRole("givenUp", key) || key === "retry") && !fed.length,
     );
@@ -179,6 +182,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
         "repeated",
         `Each attempt sent ${repeated}, and then failed${quoted.replace(/\s+/g, " ")}`,
       );
-    throw new FailingJob(`${what} without any fault${quoted}\n${advice}`);
+    const ifSlow = what === UNFINISHED ? `\n${USE_SMALLER_JOB}` : "";
+    throw new FailingJob(`${what} without any fault${quoted}\n${advice}${ifSlow}`);
   };
 }
