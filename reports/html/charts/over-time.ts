@@ -1,6 +1,13 @@
 import { line } from "d3-shape";
 import type { ArmResult, FaultRecord, JobCounts, SeriesPoint } from "../../../harness/results/lock-schema.ts";
-import { formatDuration, formatFaultTargets, formatMs, formatNumber, MISSING_VALUE_DASH } from "../../format.ts";
+import {
+  formatDuration,
+  formatFaultTargets,
+  formatMs,
+  formatNumber,
+  MISSING_VALUE_DASH,
+  plural,
+} from "../../format.ts";
 import { html, type Markup, sanitizeName, truncateChartLabel, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
@@ -147,8 +154,7 @@ function drawArm(
   });
   const again = arm.series.flatMap((point) => drawDuplicates(point, arm.seriesStepMs, time, bottom));
   const twice = arm.jobs.duplicated;
-  const said =
-    arm.jobs.offered === 0 ? "" : twice === 0 ? "none ran twice" : `${formatNumber(twice)} ran twice or more`;
+  const said = arm.jobs.offered === 0 ? "" : twice === 0 ? "no duplicates" : plural(twice, "duplicate");
   return {
     moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g>`)}${again}`,
     fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${truncateChartLabel(label, 34)}<tspan class="label" dx="8">${said}</tspan></text>`,
