@@ -37,7 +37,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
-import { crashVerdicts, workerKill, workerTests } from "./worker-kill.ts";
+import { crashVerdicts, largeJob, workerKill, workerTests } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -53,6 +53,7 @@ export const benchmarks: readonly Benchmark[] = [
   realRun,
   workerKill,
   ...workerTests,
+  largeJob,
   crashVerdicts,
   redelivery,
   convergeRunner,

@@ -70,7 +70,8 @@ export async function* stepWorkers(
   const limitMs = DEQUEUE_TIMEOUT_MS + idleLimitMs * recording.states.length;
   for (let [idleMs, before] = [0, from]; idleMs < limitMs; idleMs += await measureIdleMs(5)) {
     if (!testbed.isRunningJob(before)) testbed.deployment.waits.offerReadyJobs(before);
-    const { command, effects } = await passCommands();
+    const { command, effects, mergedKinds } = await passCommands();
+    if (mergedKinds) await measureIdleMs(0);
     const isUnchanged = command === undefined && effects.length <= before.effects.length && !testbed.hasEffectsInData;
     const snapshot = isUnchanged ? before : await testbed.takeSnapshot();
     yield toState(command ?? "", snapshot, effects, listChangedData(before, snapshot));

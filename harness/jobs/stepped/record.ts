@@ -3,6 +3,7 @@
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { LongLoops } from "../../service/host/long-loops.ts";
 import { CRASH_IDS, REDELIVERED_ID } from "../../service/plan.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import { isBrieflyDelayed, listKnownJobs } from "../../service/queues/known-jobs.ts";
@@ -47,6 +48,7 @@ export interface JobRecording {
   states: CrashState[];
   /** The commands that the job repeated so often that a crash was tested after only some of the repetitions. */
   sampledCommands: string[];
+  longLoops?: LongLoops;
   /**
    * The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is
    * sleeping.
@@ -99,6 +101,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const measureIdleMs = testbed.createIdleMeter();
   let [idleMs, longestIdleMs] = [0, 0];
   const rests: { idleMs: number; snapshot: Snapshot }[] = [];
+  const longLoops = new Map<string, number>();
   let [workMs, hasChildren] = [0, false];
   const hasEffect = () => recorder.latest.effects.length > 0;
   const hasAllEffects = () => hasEffect() && recorder.latest.effects.length >= new Set(testbed.job?.calls).size;
@@ -113,6 +116,9 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     const before = recorder.latest;
     if (!testbed.isRunningJob(before)) deployment.waits.offerReadyJobs(before);
     const step = await passCommands();
+    // The time in a long loop is no gap in the job.
+    if (step.mergedKinds) await measureIdleMs(0);
+    for (const kind of step.mergedKinds ?? []) longLoops.set(kind, deployment.traffic.log.counts.get(kind) ?? 0);
     recorder.noteEffects(step.effects);
     const hasNewState = recorder.noteData(
       step,
@@ -163,6 +169,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     hasChildren,
     library: library && { ...library, owns: (place) => library.owns(place) && !followUps.includes(place) },
     sampledCommands: [...sampledCommands],
+    longLoops,
   };
 }
 
@@ -213,6 +220,8 @@ class StateRecorder {
    */
   private current: CrashState;
   private readonly countChange = createCounter();
+  /** The label of the first step for each command and the data that it changed. Later ones may name other keys. */
+  private readonly firstLabels = new Map<string, string>();
 
   private readonly hasEffectsInData: boolean;
 
@@ -239,7 +248,11 @@ class StateRecorder {
    * Records the data after one step of the job. Returns true if the step changed it in a new way, so that a crash at
    * this point must be tested.
    */
-  noteData({ command, effects, files: _, ...step }: JobStep, snapshot: Snapshot, isAfterJob: boolean): boolean {
+  noteData(
+    { command, effects, files: _, mergedKinds, ...step }: JobStep,
+    snapshot: Snapshot,
+    isAfterJob: boolean,
+  ): boolean {
     const { isBackground } = step;
     const changed = listChangedData(this.latest, snapshot);
     const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;
@@ -255,9 +268,15 @@ class StateRecorder {
       effectsAfter: effects,
     };
     const repeats = this.countChange(`${keyPattern(this.current.command)} ${changed.map(keyPattern)} ${growth}`);
-    const isSaved = repeats <= MAX_SNAPSHOTS_PER_REPEATED_WRITE[isBackground ? "background" : "job"];
+    const write = `${keyPattern(this.current.command)} ${[...new Set(changed.map(keyPattern))]}`;
+    // Merged steps differ in how much they add, which does not make them new.
+    const isSaved = mergedKinds
+      ? !this.firstLabels.has(write)
+      : repeats <= MAX_SNAPSHOTS_PER_REPEATED_WRITE[isBackground ? "background" : "job"];
+    const firstLabel = this.firstLabels.getOrInsert(write, this.current.command);
     if (isSaved) this.states.push(this.current);
     else if (!isBackground) this.sampledCommands.add(this.current.command);
+    if (mergedKinds) this.sampledCommands.add(firstLabel);
     if (!isSaved && isAfterJob)
       for (const state of this.states) state.isPeriodic ||= identifyWrite(state) === identifyWrite(this.current);
     return isSaved;

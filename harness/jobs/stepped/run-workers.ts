@@ -1,5 +1,6 @@
 // Lets the workers run freely, and watches the data until they have nothing left to do.
 import { keyPattern } from "../../redis/commands.ts";
+import { watchLongLoops } from "../../service/host/long-loops.ts";
 import { isOfStalledCheck } from "../../service/queues/bull-keys.ts";
 import type { CrashTestbed } from "./crash-testbed.ts";
 import { hasFailedAttempt, hasWaitingJob, isCompleted, usesKnownQueue } from "./job-state.ts";
@@ -93,6 +94,7 @@ export async function runWorkers(
   const startMs = performance.now();
   const measureIdleMs = testbed.createIdleMeter();
   const countChange = createCounter();
+  const awaitLongLoops = watchLongLoops(testbed.deployment, recording.longLoops);
   let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
   let snapshot = await testbed.takeSnapshot();
   while (!isDone?.(snapshot) && (idleMs < findIdleLimitMs(snapshot) || mustWait?.(snapshot))) {
@@ -101,6 +103,8 @@ export async function runWorkers(
     const skippedMs = idleMs > 0 ? await waits.skipDelay(snapshot, onSkip !== undefined) : 0;
     if (skippedMs > 0) onSkip?.(skippedMs);
     idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
+    const hasLooped = await awaitLongLoops();
+    if (hasLooped) await measureIdleMs(0);
     const [before, wasResting] = [snapshot, findBusyLimitMs(snapshot) === undefined];
     snapshot = await testbed.takeSnapshot();
     const changes = [
@@ -110,7 +114,7 @@ export async function runWorkers(
     // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not
     // progress.
     const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
-    if (progress.length === 0) continue;
+    if (progress.length === 0 && !hasLooped) continue;
     if (wasResting) longestRestMs = Math.max(longestRestMs, idleMs);
     [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
   }

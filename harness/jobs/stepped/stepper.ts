@@ -3,6 +3,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { isReadOnly } from "../../redis/commands.ts";
 import type { Deployment } from "../../service/host/deployment.ts";
+import { LoopDetector } from "../../service/host/long-loops.ts";
 import type { ProxiedCommand } from "../../service/host/traffic.ts";
 import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
 import type { JobEffect } from "./snapshot.ts";
@@ -15,6 +16,8 @@ const REPLY_TIMEOUT_MS = 2_000;
 /** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
 const MAX_STDOUT_LAG_MS = 10;
 const MAX_STATEMENT_LENGTH = 240;
+/** A loop that never ends must still reach the time limits of the code that steps it. */
+const MAX_MERGED_STEPS = 20_000;
 
 export interface JobStep {
   /** The side effects that the job had produced before it sent this step's commands. */
@@ -30,18 +33,19 @@ export interface JobStep {
   writeKinds?: string[];
   /** Whether idle workers send the same commands too, as with heartbeats and polls. */
   isBackground?: boolean;
+  /** Present if this step is the last of several repetitions of a long loop. Lists the commands of the others. */
+  mergedKinds?: string[];
 }
 
 /**
  * Notes the job's side effects whenever a packet arrives, because a job may continue without the reply, as with
- * Celery's early acknowledgement. Returns a function that selects the next step: the oldest paused packets that no side
- * effect separates.
+ * Celery's early acknowledgement. A step consists of the oldest paused packets that no side effect separates.
  */
-export function watchArrivals({
-  traffic: { gate },
-  processes,
-  effects,
-}: Deployment): () => Promise<{ lastArrival: number; effects: JobEffect[] }> {
+export function watchArrivals({ traffic: { gate }, processes, effects }: Deployment): {
+  selectStep(): Promise<{ lastArrival: number; effects: JobEffect[] }>;
+  /** The side effects before the latest paused packet. */
+  peekEffects(): Promise<JobEffect[]>;
+} {
   const effectsByArrival = new Map<number, Promise<JobEffect[]>>();
   let current = effects.list();
   let { lastArrival } = gate;
@@ -60,7 +64,7 @@ export function watchArrivals({
       .then(() => effects.list());
     effectsByArrival.set(arrival, listed);
   };
-  return async () => {
+  async function selectStep() {
     current = effectsByArrival.get(gate.oldestArrival) ?? current;
     const seen = await current;
     for (const [arrival, listed] of [...effectsByArrival]) {
@@ -69,12 +73,13 @@ export function watchArrivals({
       lastArrival = arrival;
     }
     return { lastArrival, effects: seen };
-  };
+  }
+  return { selectStep, peekEffects: () => effectsByArrival.get(gate.lastArrival) ?? effects.list() };
 }
 
 /**
  * Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a
- * kill cannot split it.
+ * kill cannot split it. So are the later repetitions of a long loop.
  */
 export function createCommandStepper(deployment: Deployment): () => Promise<JobStep> {
   const { traffic, processes, effects, data } = deployment;
@@ -86,11 +91,13 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING_REDIS_COMMAND.test(text))
     .slice(-1);
-  const selectStep = watchArrivals(deployment);
+  const { selectStep, peekEffects } = watchArrivals(deployment);
+  const loops = new LoopDetector();
   let uncommitted: ProxiedCommand[] = [];
-  return async () => {
+
+  async function passRoundTrip(): Promise<{ step: JobStep; kinds: string[] }> {
     const seen = await effects.list();
-    if (!traffic.gate.findNext(workers)) return { effects: seen };
+    if (!traffic.gate.findNext(workers)) return { step: { effects: seen }, kinds: [] };
     const step = await selectStep();
     const before = {
       entries: traffic.log.entries.length,
@@ -98,6 +105,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
       work: traffic.workCount,
     };
     const files = deployment.files.listWritten();
+    const pausedKinds = traffic.gate.listKinds(step.lastArrival);
     traffic.gate.passUpTo(step.lastArrival);
     for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
     // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending
@@ -116,7 +124,10 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     const statements = [...committed.flatMap(({ entries }) => entries[0]?.text ?? []), ...texts];
     const writeKinds = listWriteKinds([...committed, ...sent]);
     const unrelated = listUnrelatedCommands(sent, (kind) => traffic.isBackgroundKind(kind));
-    return {
+    // The gate sees only the first command of a pipeline, and the log has no BEGIN.
+    const kinds = [...new Set([...pausedKinds, ...sent.map(({ kind }) => kind)])];
+    loops.note(kinds, step.effects.length);
+    const passed = {
       effects: step.effects,
       files,
       atMs: traffic.nowMs(),
@@ -129,6 +140,28 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
           ? writeKinds.every((kind) => traffic.isBackgroundKind(kind))
           : traffic.workCount === before.work,
     };
+    return { step: passed, kinds };
+  }
+
+  const isOfLoop = (kinds: readonly string[], effectCount?: number) =>
+    loops.isRepetition(kinds, effectCount) && !kinds.some((kind) => traffic.isBackgroundKind(kind));
+
+  /** Whether the workers go on with a long loop, without a sleep or a side effect. */
+  async function continuesLoop(): Promise<boolean> {
+    const hasSent = async () => traffic.gate.findNext(workers) !== undefined;
+    if (!(await hasSent())) await processes.waitUntilIdle(REPLY_TIMEOUT_MS, hasSent);
+    const { length } = await peekEffects();
+    return isOfLoop(traffic.gate.listKinds(), length);
+  }
+
+  return async () => {
+    const merged = new Set<string>();
+    let { step, kinds } = await passRoundTrip();
+    for (let steps = 1; steps < MAX_MERGED_STEPS && isOfLoop(kinds) && (await continuesLoop()); steps++) {
+      for (const kind of kinds) merged.add(kind);
+      ({ step, kinds } = await passRoundTrip());
+    }
+    return merged.size > 0 ? { ...step, isBackground: false, mergedKinds: [...merged] } : step;
   };
 }
 

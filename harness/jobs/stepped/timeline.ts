@@ -22,6 +22,17 @@ const IDLE_REPLY = /^(nil|OK|no rows|\w+ 0|[A-Z]{3,} \D.*|[[\] 0-]*)$/;
 /** Removes the tokens, ids and times from a reply, which differ between any two runs. */
 const maskReply = (reply = ""): string => reply.replace(/\S*…|(?=[\w:.-]*\d)[\w:.-]{6,}/g, "*");
 
+/** Finds the reply to each entry: the first one after it that repeats its text. */
+function matchReplies(entries: readonly RecordedTimelineEntry[]): Map<RecordedTimelineEntry, string | undefined> {
+  const nextReplies = new Map<string, string | undefined>();
+  return new Map(
+    entries.toReversed().map((entry) => {
+      if (entry.kind === "reply") nextReplies.set(entry.text, entry.reply);
+      return [entry, nextReplies.get(entry.text)];
+    }),
+  );
+}
+
 export class JobTimeline {
   private readonly deployment: Deployment;
   /**
@@ -31,8 +42,8 @@ export class JobTimeline {
   private readonly places = new Map<string, string | undefined>();
   /** The lists to which the job adds jobs that no worker of this run takes. */
   followUpQueues: readonly string[] = [];
-  /** The replies that each kind of command got in the recorded job, which had no fault. */
-  private readonly replies = new Map<string, string[]>();
+  /** The replies that each kind of command got in the recorded job, which had no fault, by their masked text. */
+  private readonly replies = new Map<string, Map<string, string>>();
   private queuePatterns: string[] = [];
   private isQueueData: (name: string) => boolean = () => false;
 
@@ -48,9 +59,10 @@ export class JobTimeline {
     await places.finish(traffic.log.commands, options.cwd);
     const sent = traffic.log.commands.filter(({ entries }) => entries.length > 0);
     const located = skipHelperStackFrames(sent.map(({ entries }) => entries[0]!));
+    const replies = matchReplies(traffic.log.entries);
     for (const [index, { plainKind, entries }] of sent.entries()) {
-      const reply = this.findReply(entries[0]!)?.reply;
-      if (reply !== undefined) this.replies.set(plainKind, [...(this.replies.get(plainKind) ?? []), reply]);
+      const reply = replies.get(entries[0]!);
+      if (reply !== undefined) this.replies.getOrInsert(plainKind, new Map()).getOrInsert(maskReply(reply), reply);
       const { place } = located[index]!;
       const isOnlyLine = !this.places.has(plainKind) || this.places.get(plainKind) === place;
       this.places.set(plainKind, isOnlyLine && place && !findPackageOfFile(place) ? place : undefined);
@@ -61,6 +73,7 @@ export class JobTimeline {
   read(process: string, offsetMs = 0): TimelineEntry[] {
     const { commands, entries } = this.deployment.traffic.log;
     const commandOf = new Map(commands.map((command) => [command.entries[0], command]));
+    const replies = matchReplies(entries);
     const polls = new Set<string>();
     return entries.flatMap((entry): TimelineEntry | [] => {
       const { kind, text } = entry;
@@ -79,7 +92,7 @@ export class JobTimeline {
         return { ...step, kind: "command", reply: entry.reply };
       const command = commandOf.get(entry);
       if (!command || !this.isOwn(command)) return [];
-      const { reply } = this.findReply(entry) ?? {};
+      const reply = replies.get(entry);
       const shown = { ...step, text: withLuaScriptTitles(text), reply, place: this.places.get(command.plainKind) };
       if (!this.deployment.traffic.isBackgroundKind(command.kind))
         return { ...shown, replyWithoutFault: this.findReplyWithoutFault(command, reply) };
@@ -88,14 +101,9 @@ export class JobTimeline {
     });
   }
 
-  private findReply(command: RecordedTimelineEntry): RecordedTimelineEntry | undefined {
-    const { entries } = this.deployment.traffic.log;
-    return entries.slice(entries.indexOf(command)).find(({ kind, text }) => kind === "reply" && text === command.text);
-  }
-
   private findReplyWithoutFault({ plainKind }: ProxiedCommand, reply: string | undefined): string | undefined {
-    const replies = this.replies.get(plainKind) ?? [];
-    return reply === undefined || replies.some((one) => maskReply(one) === maskReply(reply)) ? reply : replies[0];
+    const replies = this.replies.get(plainKind);
+    return reply === undefined || replies?.has(maskReply(reply)) ? reply : replies?.values().next().value;
   }
 
   /** Whether a poll of the job's queue returned something, as when it takes the job. */

@@ -56,7 +56,7 @@ export class JobPairTester {
     const { actions } = profiler.outline;
     const [first, second] = actions.map((action) => profiler.profiles.get(action));
     if (!first) return [];
-    const { commands, steps, timing } = first;
+    const { commands, steps, timing, longLoops } = first;
     const ofProducer = commands.filter(({ at }) => at.process === PRODUCER);
     // A queue library sends many statements when it starts, at which a pause would show nothing.
     const own = listJobCommands(ofProducer, { ...timing.job!, groups: [PRODUCER] }, profiler.idle.catalog);
@@ -70,7 +70,7 @@ export class JobPairTester {
       return early;
     }
     const pauseAt = (mode: Mode, points: readonly Command[], isInside?: true) =>
-      sampleRepeats(points).map(({ at }) =>
+      sampleRepeats(points, longLoops).map(({ at }) =>
         makeTask(profiler, "faults", mode, actions, [{ name: PAUSE, at, ms: 0, ...(isInside && { isInside }) }]),
       );
     // Once the first job is visible, a second would wait beside it, and a worker or producer may rightly merge the two.

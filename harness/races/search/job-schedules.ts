@@ -19,7 +19,8 @@ const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault
  * easiest to understand.
  */
 export function listRedeliveryTests(profiler: Profiler, action: string): SearchTask[] {
-  const { steps, timing } = profiler.profiles.get(action)!;
+  const { steps, timing, longLoops } = profiler.profiles.get(action)!;
+  const sample = (commands: readonly Command[]) => sampleRepeats(commands, longLoops);
   const { row } = timing.job!;
   // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show
   // that work twice.
@@ -27,11 +28,11 @@ export function listRedeliveryTests(profiler: Profiler, action: string): SearchT
   const leaseAt = steps.findIndex((step) => mayAcquireRedisLock(step) && !isQueueCommand(step, timing.job!));
   // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the
   // first command, nothing else would overlap, so that pause serves only a job that has no other.
-  const before = sampleRepeats(
-    undoesWork || (profiler.outline.isJob && steps.length === 1) ? steps : steps.slice(1),
-  ).map((step) => pauseAt(step));
-  const inside = sampleRepeats(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
-  const underLease = leaseAt < 0 ? [] : sampleRepeats(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
+  const before = sample(undoesWork || (profiler.outline.isJob && steps.length === 1) ? steps : steps.slice(1)).map(
+    (step) => pauseAt(step),
+  );
+  const inside = sample(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
+  const underLease = leaseAt < 0 ? [] : sample(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
   return [
     makeTask(profiler, "pairs", "redelivered-afterwards", [action]),
     ...[...before, ...inside].map((faults) => makeTask(profiler, "pairs", "redelivered", [action], faults)),

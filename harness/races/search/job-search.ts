@@ -9,13 +9,14 @@ import type { SearchResultAggregator } from "../../search/tally.ts";
 import { assumeHarmlessRepeat, assumeKeys } from "../../service/assumptions.ts";
 import { describeQueueData } from "../../service/queues/job-commands.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type Coverage, formatActionNames } from "./coverage.ts";
 import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
 import { type JobPairOutcome, JobPairTester } from "./job-pairs.ts";
 import { listJobRequestRaces, listRedeliveryTests, listWorkerKillTests } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
-import type { Profiler } from "./profiler.ts";
+import type { Command, Profiler } from "./profiler.ts";
 import { createUntestedRouteRow } from "./routes.ts";
 import { makeTask, type SearchTask } from "./schedules.ts";
 
@@ -91,6 +92,8 @@ function listAssumptions({ run: { outcome }, ruling }: JudgedRun): Assumption[] 
 
 export class JobRedeliveryTester {
   private readonly jobs: { profiler: Profiler; action: string; target: string }[] = [];
+  /** One step for each command of the jobs' long loops. */
+  private readonly loopSteps: Command[] = [];
   readonly pairs: JobPairTester;
   private readonly coverage: Coverage;
   private readonly tally: SearchResultAggregator;
@@ -130,6 +133,8 @@ export class JobRedeliveryTester {
 
   listTasks(profiler: Profiler): SearchTask[] {
     const { outline, profiles } = profiler;
+    for (const { steps, longLoops } of profiles.values())
+      this.loopSteps.push(...longLoops.keys().map((kind) => steps.find((step) => step.kind === kind)!));
     if (outline.isJobPair) return this.pairs.listTasks(profiler);
     const adding = [...profiles].filter(([, { timing }]) => timing.job && !outline.isPairOnly);
     return adding.flatMap(([action, { steps }]) => {
@@ -240,7 +245,14 @@ export class JobRedeliveryTester {
         ({ profiler, action, reason }) =>
           `a second delivery of ${formatJobLabel(action, profiler.outline)} (${reason.split(".", 1)[0]})`,
       );
-    return [...deliveries, ...new Set(queueTables)];
+    return [...deliveries, ...new Set(queueTables), ...this.listSampledLoops()];
+  }
+
+  private listSampledLoops(): string[] {
+    const repeated = this.loopSteps.map(({ at }) =>
+      redactSecrets(withLuaScriptTitles(at.command).replace(/ #\w+$/, "")),
+    );
+    return [...new Set(repeated)].map((command) => `races in the middle of the loop that repeats ${command}`);
   }
 
   private listUntested(): { profiler: Profiler; action: string; reason: string }[] {

@@ -20,6 +20,7 @@ import {
   type Outcome,
   type Row,
 } from "../../service/data/outcome.ts";
+import { findLongLoops, type LongLoops } from "../../service/host/long-loops.ts";
 import { listJobCommands, listQueueFields } from "../../service/queues/job-commands.ts";
 import { type ActionTiming, DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../../service/scenario/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../../service/scenario/trial.ts";
@@ -46,6 +47,8 @@ export interface ActionProfile {
   commands: Command[];
   /** The commands that a worker sends for the job that this action enqueues. */
   steps: Command[];
+  /** The long loops among those steps. Empty unless the worker test runs the job. */
+  longLoops: LongLoops;
   access: DataAccess;
   shortestTtlMs: number;
   /** The tables that the action changes in more than ids and timestamps, each prefixed with `table:`. */
@@ -334,10 +337,12 @@ export class Profiler {
     const { job } = profiled.timing;
     const ofJob = commands.filter(({ isAfterWork, kind }) => !isAfterWork && !this.idle.kinds.includes(kind));
     const tablesWithLosses = new Set(changes.filter(({ isExtra }) => !isExtra).map(({ table }) => table));
+    const steps = job ? listJobCommands(ofJob, job, this.idle.catalog) : [];
     const profile = {
       ...profiled,
       commands,
-      steps: job ? listJobCommands(ofJob, job, this.idle.catalog) : [],
+      steps,
+      longLoops: findLongLoops(this.outline.isJob ? steps : []),
       answer: alone[0]!.answers[0]!,
       access: joinAccesses([...own, { reads: [], writes, isWrite: false }]),
       changedTables: writes,

@@ -11,6 +11,7 @@ import {
   shareAnyResource,
   writesRows,
 } from "../../service/data/access.ts";
+import type { LongLoops } from "../../service/host/long-loops.ts";
 import { mayAcquireRedisLock } from "../../service/queues/job-commands.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../../service/scenario/trial.ts";
 import { FAULTS } from "./faults.ts";
@@ -228,8 +229,13 @@ function isSentTo(server: "redis" | "outside" | undefined, { traits = [] }: Comm
   return server === "redis" ? traits.includes("redis") : traits.length === 0;
 }
 
-export function sampleRepeats<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
-  const kinds = [...Map.groupBy(commands, ({ kind }) => kind).values()];
-  const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MAX_SAMPLES_OF_REPEATED_COMMAND - 1), same.at(-1)]));
+/** @param longLoops the commands that get only their first and last repetition, because each run of them is slow */
+export function sampleRepeats<Sent extends SeenCommand>(commands: readonly Sent[], longLoops?: LongLoops): Sent[] {
+  const kept = new Set(
+    [...Map.groupBy(commands, ({ kind }) => kind)].flatMap(([kind, same]) => [
+      ...same.slice(0, longLoops?.has(kind) ? 1 : MAX_SAMPLES_OF_REPEATED_COMMAND - 1),
+      same.at(-1),
+    ]),
+  );
   return commands.filter((command) => kept.has(command));
 }

@@ -26,7 +26,7 @@ export async function findExtraWorkSources(
 ): Promise<ExtraWorkSources> {
   return {
     hasDelayedJobs: (await readKnownJobs(data, before)).some(isLongDelayed),
-    counters: sent.flatMap(([verb = "", key = ""]) => (COUNTING_COMMAND.test(verb) ? toKeyId(key) : [])),
+    counters: [...new Set(sent.flatMap(([verb = "", key = ""]) => (COUNTING_COMMAND.test(verb) ? toKeyId(key) : [])))],
   };
 }
 

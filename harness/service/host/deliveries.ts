@@ -12,6 +12,7 @@ import { QueuedJob, takeSnapshot } from "../queues/queued-job.ts";
 import { queueWith } from "../queues/queues.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../scenario/testbed.ts";
 import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
+import type { LongLoops } from "./long-loops.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
@@ -62,6 +63,7 @@ export interface RecordedJob {
   /** The command with which a worker took the job, with its values stripped. */
   claimKind: string | undefined;
   extraWork: ExtraWorkSources;
+  longLoops: LongLoops;
 }
 
 export class JobDeliveryController implements JobDelivery {

@@ -11,6 +11,7 @@ import { LONG_PAUSE, type Mode } from "../scenario/trial.ts";
 import { raceForClaim } from "./claim-race.ts";
 import { JobDeliveryController } from "./deliveries.ts";
 import { JobOverlapper } from "./job-overlap.ts";
+import { countLoopCommands } from "./long-loops.ts";
 import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
@@ -264,7 +265,10 @@ export class RealTimeTestbed implements Testbed {
    */
   async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
-    const endMs = performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
+    const findEndMs = () => performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
+    // The limit begins only after the long loops of two jobs, however long they take.
+    const workAfterLoops = traffic.workCount + 2 * countLoopCommands(this.deliveries.recordedJob?.longLoops);
+    let endMs = findEndMs();
     await processes.waitUntilIdle();
     await this.awaitPolls(endMs);
     await this.deliveries.completion.awaitDelayedJobs();
@@ -274,6 +278,7 @@ export class RealTimeTestbed implements Testbed {
       while (performance.now() < untilMs && !this.deliveries.haveEnded)
         await this.sleep(Math.min(JOB_END_POLL_MS, Math.max(1, untilMs - performance.now())));
       await processes.waitUntilIdle();
+      if (traffic.workCount < workAfterLoops) endMs = findEndMs();
       await this.awaitPolls(endMs);
       await this.deliveries.completion.awaitDelayedJobs();
     }

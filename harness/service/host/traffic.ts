@@ -339,7 +339,7 @@ export class TrafficProxy {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING_REDIS_COMMAND.test(`${kind} `));
     connection.admitQueued = mustWait ? () => this.admit(connection, kind, pass) : undefined;
-    if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass }, arrival);
+    if (!mustWait) this.gate.admit({ sender: sender.name, connection, kind: `${sender.group} ${kind}`, pass }, arrival);
   }
 
   private interceptPackets(connection: ProxiedConnection, accept: ConnectionAcceptor): ConnectionAcceptor {

@@ -3,6 +3,8 @@
 interface PausedCommand {
   sender: string;
   connection: object;
+  /** The command with its values stripped, after its sender's role. Absent for a blocking read that is resent. */
+  kind?: string;
   /** The number of the packet that carried the command. */
   arrival: number;
   pass(): void;
@@ -37,6 +39,11 @@ export class WorkerGate {
   /** The number of the oldest paused packet, or Infinity if there is none. */
   get oldestArrival(): number {
     return Math.min(...this.held.map(({ arrival }) => arrival));
+  }
+
+  /** The kinds of the paused commands, up to the given packet. */
+  listKinds(lastArrival = this.lastArrival): string[] {
+    return this.held.flatMap(({ arrival, kind = "" }) => (arrival <= lastArrival ? kind : []));
   }
 
   /** Forwards the paused commands up to the given packet. Their processes stay paused. */

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import type { DequeuedJob } from "../data/outcome.ts";
+import { LONG_LOOP_REPETITIONS } from "../host/long-loops.ts";
 import type { TestbedDependencies } from "../host/testbed-parts.ts";
 import type { ProxiedCommand } from "../host/traffic.ts";
 import { isQueueCommand } from "./job-commands.ts";
@@ -76,7 +77,11 @@ export class JobCompletionDetector {
         this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
       if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
         [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
-      if (followsDelays && (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS)) {
+      // Reading the queue scans all changed data, so it waits until a long loop has ended.
+      const isInLongLoop = fresh.some(
+        ({ at, kind }) => at.nth > LONG_LOOP_REPETITIONS && !traffic.isBackgroundKind(kind),
+      );
+      if (followsDelays && !isInLongLoop && (isFollowUpOpen || idleForMs < MIN_BACKGROUND_TIMER_INTERVAL_MS)) {
         const { open, jobs } = await readFollowUps();
         const isAnyJobRunning = jobs.some(isRunning);
         if (this.hasDelayedFollowUp === undefined && job.tables.length > 0) this.learnPolledQueues(jobs);

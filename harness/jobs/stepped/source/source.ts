@@ -14,6 +14,7 @@ import { findExtraWorkSources } from "../../../service/data/extra-work.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
+import { findLongLoops } from "../../../service/host/long-loops.ts";
 import { type ProxiedCommand, QUEUE_POLL } from "../../../service/host/traffic.ts";
 import { type AppPlan, JOB_PAIR_IDS } from "../../../service/plan.ts";
 import { nameCall } from "../../../service/providers/calls.ts";
@@ -256,7 +257,7 @@ export class JobSource implements ActionSource {
       };
     }
     this.facts = facts;
-    deliveries.recordedJob = { job, facts, claimKind, extraWork, ...lastCommands };
+    deliveries.recordedJob = { job, facts, claimKind, extraWork, longLoops: findLongLoops(own), ...lastCommands };
 
     player.stubs.received.length = 0;
     await deliveries.holdWorkers();
@@ -367,7 +368,8 @@ async function listWrittenData(
   const { stubs } = player;
   const nameCalls = (areEffects: boolean) =>
     stubs.received.filter((call) => stubs.isEffect(call) === areEffects).map(nameCall);
-  const stored = { ...(await data.readChanges()), ...(await data.readChangedKeys(before, keys.map(toKeyId), 0)) };
+  const keyIds = [...new Set(keys.map(toKeyId))];
+  const stored = { ...(await data.readChanges()), ...(await data.readChangedKeys(before, keyIds, 0)) };
   const summary = {
     calls: nameCalls(true),
     uncountedCalls: [...new Set(nameCalls(false))],

@@ -14,8 +14,18 @@ const HELPER_FRAMES = /^.*\n(.*(\/pg-boss\/\w+\/(clock|tools|claimTimer)\.js|new
 /** Shorter timers are not worth a stack trace. */
 const MIN_DELAY_MS = 100;
 
+/** A pool sets a timer after each query, and a whole stack trace for each would slow a long job. */
+function mayBeSetByQueue(hook: Hook): boolean {
+  const { stackTraceLimit } = Error;
+  const trace: { stack?: unknown } = {};
+  Reflect.set(Error, "stackTraceLimit", 1);
+  Error.captureStackTrace(trace, hook);
+  Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
+  return /\/(pg-boss|graphile-worker)\/|new Promise/.test(String(trace.stack));
+}
+
 function classifyTimer(delayMs: unknown, hook: Hook, callback?: Hook): QueueTimer | undefined {
-  if (!(Number(delayMs) >= MIN_DELAY_MS)) return undefined;
+  if (!(Number(delayMs) >= MIN_DELAY_MS) || !mayBeSetByQueue(hook)) return undefined;
   const trace: { stack?: unknown } = {};
   Error.captureStackTrace(trace, hook);
   const [caller = ""] = String(trace.stack).replace(HELPER_FRAMES, "").split("\n", 1);

@@ -20,7 +20,7 @@ test.each([
     const server = () => ({ receive: (bytes) => received.push(String(bytes).split("\r\n")[4]) });
     const link = traffic.intercept({ name: "worker", group: "worker" }, server, {})({});
     traffic.gate.close(["worker"]);
-    const selectStep = watchArrivals({ traffic, effects: { list }, processes: { waitUntilIdle: sleep } });
+    const { selectStep } = watchArrivals({ traffic, effects: { list }, processes: { waitUntilIdle: sleep } });
     for (const action of actions.split(" ")) {
       if (action === "effect") effects.push({ identity: "7" });
       else

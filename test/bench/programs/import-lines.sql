@@ -1,0 +1,1 @@
+create table lines (job text, n int, primary key (job, n));

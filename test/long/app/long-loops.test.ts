@@ -1,0 +1,17 @@
+// A job that repeats a command hundreds of times is tested at only some repetitions.
+import { expect, test } from "vitest";
+import { runWorkerTest } from "../../support/run-worker-test.ts";
+
+const run = (way, faults) => runWorkerTest(["--bullmq", "mail", "--only-faults", faults], `node long-loop.mjs ${way}`);
+
+test("an idempotent loop passes, and the repetitions without a fault are listed as not tested", async () => {
+  const { result, text } = await run("sets", "redeliver,worker-kill");
+  expect(result.status, text).toBe("passed");
+  expect(result.leftOut).toContain("worker-kill after later repetitions of SET line:1:0");
+  expect(result.leftOut).toContain("races in the middle of the loop that repeats SET line:*:*");
+});
+
+test.each(["counts", "marks"])("a crash repeats a write in a long loop: %s", async (way) => {
+  const { rows, text } = await run(way, "worker-kill");
+  expect(rows, text).toEqual(["failed: repeated"]);
+});
