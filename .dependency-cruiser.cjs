@@ -3,6 +3,8 @@ const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 
 const SUBJECTS = "lock|jobs|races|converge";
+const ENGINE_PARTS = "^harness/(simulation|service|search|traffic|faults|redis|postgres)/";
+const HISTORY_MIGRATIONS = "^harness/results/migrate/(app-)?history\\.ts$";
 
 /** @type {import('dependency-cruiser').IConfiguration} */
 module.exports = {
@@ -77,9 +79,15 @@ module.exports = {
     {
       name: "core-and-results-know-no-engine",
       severity: "error",
-      // The migration of stored histories must know the events and faults that they hold.
-      from: { path: "^harness/(core|statistics|results|verdict)/", pathNot: "^harness/results/migrate/" },
-      to: { path: "^harness/(simulation|service|search|traffic|faults|redis|postgres)/" },
+      from: { path: "^harness/(core|statistics|results|verdict)/", pathNot: HISTORY_MIGRATIONS },
+      to: { path: ENGINE_PARTS },
+    },
+    {
+      // An upgraded history must have today's events, and today's effects of each fault. A copy of either would drift.
+      name: "history-migrations-know-only-events-and-faults",
+      severity: "error",
+      from: { path: HISTORY_MIGRATIONS },
+      to: { path: ENGINE_PARTS, pathNot: "^harness/(service/record/events|faults/registry)\\.ts$" },
     },
     {
       name: "history-and-redis-know-no-faults",

@@ -3,11 +3,13 @@
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
-import { GIVEN_STEP } from "../../service/plan.ts";
 import { type AppEvent, isWork, type MarkDetail, type MarkName, parseEvents } from "../../service/record/events.ts";
 
 type RecoveryCheck = MarkDetail<"attempt">;
 type TrialKind = MarkDetail<"trials">["trials"][number];
+
+/** The name under which these versions stored the step with the faults of `--faults`. */
+const GIVEN_STEP = "trouble";
 
 const stringListSchema = z.array(z.coerce.string()).catch([]);
 

@@ -74,6 +74,16 @@ const planted = [
   ["jobs-import-only-races", "harness/jobs/bad-lock.ts", 'export { run } from "../lock/run.ts";\n'],
   ["shared-parts-know-no-subject", "harness/simulation/bad.ts", 'export { run } from "../lock/run.ts";\n'],
   ["core-and-results-know-no-engine", "harness/core/bad-engine.ts", 'export { pause } from "../faults/pause.ts";\n'],
+  [
+    "core-and-results-know-no-engine",
+    "harness/results/migrate/bad.ts",
+    'export { pause } from "../../faults/pause.ts";\n',
+  ],
+  [
+    "history-migrations-know-only-events-and-faults",
+    "harness/results/migrate/app-history.ts",
+    'export { plan } from "../../service/plan.ts";\n',
+  ],
   ["history-and-redis-know-no-faults", "harness/redis/bad.ts", 'export { pause } from "../faults/pause.ts";\n'],
   ["no-subject-imports-another", "harness/races/bad-jobs.ts", 'export { run } from "../jobs/run.ts";\n'],
   ["shared-parts-know-no-subject", "harness/service/bad.ts", 'export { bed } from "../races/real/bed.ts";\n'],
