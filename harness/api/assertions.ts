@@ -13,13 +13,11 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
-import { renameFaultsOfResult } from "../results/migrate/fault-names.ts";
-import { migrateResult } from "../results/migrate/result.ts";
-import { type Result, resultSchema } from "../results/result-schema.ts";
+import { type Result, upgradeAndValidateResult } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../verdict/verdict.ts";
 import { whatThisIs } from "./code-options.ts";
-import { runFolder } from "./run-folder.ts";
+import { runFolder, storedIn } from "./run-folder.ts";
 
 /** Whether a result proves a claim, such as "the lock held". */
 export interface AssertionOutcome {
@@ -50,7 +48,7 @@ const renderForTest = (defects: readonly Defect[]): string =>
 export function judgeHold(result: HoldResult, name?: string): AssertionOutcome {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
-  const judged = migrateResult(member || result);
+  const judged = member || result;
   return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, judged.statusReason);
 }
 
@@ -182,7 +180,7 @@ const namesOf = (things: readonly { name: string }[]): string[] => things.map(({
 const list = (names: readonly string[]): string => (names.length === 0 ? "nothing" : names.join(", "));
 
 /**
- * Checks that the argument of a matcher or an assertion is a result of the right kind.
+ * Checks that the argument of a matcher or an assertion is a result of the right kind, and gives it today's shape.
  * @param judge the name of the matcher or the assertion, for messages
  * @param makers the names of the functions that return such a result
  * @throws UsageError for anything else, such as a promise without `await`
@@ -196,13 +194,14 @@ export function resultOf<Kind extends Result["kind"]>(
     const what = typeof kind === "string" ? `one of the kind ${kind}` : whatThisIs(received);
     throw new UsageError(`${judge} expects a result of ${makers}, but got ${what}.`, { code: "BAD_RESULT" });
   }
-  // Return the same object and not the parsed copy, because `runFolder` finds the folder by the object.
-  try {
-    resultSchema.parse(renameFaultsOfResult(received));
-  } catch (error) {
+  const { data, error } = upgradeAndValidateResult(received);
+  if (error) {
     throw new UsageError(`${judge} expects a result of ${makers}, but this one is incomplete: ${messageOf(error)}.`, {
       code: "BAD_RESULT",
     });
   }
-  return received as Extract<Result, { kind: Kind }>;
+  const result = data as Extract<Result, { kind: Kind }>;
+  // `runFolder` finds the folder by the object, so it must learn of the copy.
+  const folder = runFolder(received as Result);
+  return folder === undefined ? result : storedIn(result, folder);
 }

@@ -129,7 +129,7 @@ export function judgeRun(
           explored.map(({ arm }) => arm),
         );
   const properties = mergePropertyResults(
-    [...all, crashes, audits, ...explored, { properties: unsettled }].flatMap((one) => one.properties ?? []),
+    [...all, crashes, audits, ...explored, { properties: unsettled }].flatMap((one) => one.properties),
   );
   return {
     properties,

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { assumptionSchema } from "../verdict/property.ts";
+import { assumptionSchema, propertyTableFields } from "../verdict/property.ts";
 import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema, sourceExcerptSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
@@ -180,7 +180,7 @@ const workerTestSchema = z.object({
       calls: z.array(z.string()),
       uncountedCalls: z.array(z.string()),
       data: z.array(z.string()),
-      logs: z.array(z.string()).optional(),
+      logs: z.array(z.string()),
     })
     .optional(),
   rows: z.array(
@@ -206,6 +206,7 @@ export type WorkerTest = z.infer<typeof workerTestSchema>;
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
   ...commonResultFields,
+  ...propertyTableFields,
   kind: z.literal("app"),
   /** The program and its arguments. */
   program: z.array(z.string()),
@@ -296,9 +297,9 @@ export const appResultSchema = z.object({
   takeOvers: z.int(),
   faults: z.array(faultRecordSchema),
   /** The program's behavior and recovery time for each fault. */
-  outcomes: z.array(faultOutcomeSchema).optional(),
+  outcomes: z.array(faultOutcomeSchema),
   /** The files with the output of the workers and commands, relative to the folder of the run. */
-  output: z.array(z.string()).optional(),
+  output: z.array(z.string()),
   /** Explains how the fault durations were chosen. null if the run had no faults. */
   faultsReason: z.string().nullable(),
   /** The bucket width, in ms, of the time series of completed jobs. */

@@ -286,7 +286,7 @@ export const convergeResultSchema = z.object({
   /** The search mode: `fuzz` (random schedules), `zoo` (deliberately broken CRDTs) or `exhaustive`. */
   mode: z.string(),
   /** The version of the algorithm that generated the schedules from the seed. */
-  generator: z.int().optional(),
+  generator: z.int(),
   threads: z.int(),
   /** The names of the oracles that ran. */
   oracles: z.array(z.string()),

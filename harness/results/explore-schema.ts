@@ -31,7 +31,7 @@ export const defectSchema = z.object({
   /** The defect's findings, as indexes into the result's `findings`. */
   findings: z.array(z.int()),
   /** The defect's symptoms in other schedules, as indexes into the result's `findings`. */
-  consequences: z.array(z.int()).optional(),
+  consequences: z.array(z.int()),
   /** The faults that trigger the defect, one sentence each. */
   steps: z.array(z.string()),
   /** Source excerpts for the commands that faults hit or that the evidence lists. Only for a user's own lock. */
@@ -47,7 +47,7 @@ export const defectSchema = z.object({
   /** Processor time spent on shrinking the schedule. */
   shrunkInMs: z.number().optional(),
   /** True if small timing changes can hide the defect, so that a real run may miss it. */
-  needsExactTiming: z.boolean().optional(),
+  needsExactTiming: z.boolean(),
   /** The name of the defect's plan file in the run folder. */
   file: z.string(),
   /** The file name of the defect's regression test. Absent for a failure that no lock can prevent. */
@@ -90,7 +90,7 @@ export const exploreResultSchema = z.object({
     lastNewOrder: z.int(),
   }),
   defects: z.array(defectSchema),
-  suspicions: z.array(suspicionSchema).optional(),
+  suspicions: z.array(suspicionSchema),
   /**
    * How long each kind of fault may last before the lock fails. Empty if the lock fails even without faults, and
    * incomplete if the search ran out of time.

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
-import { propertySchema } from "../verdict/property.ts";
+import { propertySchema, propertyTableFields } from "../verdict/property.ts";
 import { warningSchema } from "../verdict/warnings.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { defectSchema } from "./explore-schema.ts";
@@ -472,7 +472,7 @@ const exploredLockSchema = z.object({
   /** Describes suspicious lock behavior that violated no check. Absent if there was none. */
   harmless: z.string().optional(),
   /** The search's verdict on each property. These rows are merged into the result's property table. */
-  properties: z.array(propertySchema).optional(),
+  properties: z.array(propertySchema),
   /** The search's violations, and one example of each tolerated failure. Their evidence events use round number 0. */
   findings: z.array(findingSchema).optional(),
   /** The search's defects, whose indexes refer to the `findings` above. */
@@ -689,6 +689,7 @@ const longRunPointSchema = z.object({
 
 export const lockResultSchema = z.object({
   ...commonResultFields,
+  ...propertyTableFields,
   kind: z.literal("lock"),
   topology: z.string(),
   /** True: carried out in virtual time, with a model of Redis and of the network. Absent: on real processes. */
@@ -716,7 +717,7 @@ export const lockResultSchema = z.object({
     ttlMs: z.number().optional(),
     hotKeys: hotKeysSchema.optional(),
     /** How the job handler under test avoids repeating a finished job. The verdict applies only to that handler. */
-    handler: handlerSchema.optional(),
+    handler: handlerSchema,
     /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`. */
     bullmq: z
       .object({

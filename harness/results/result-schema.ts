@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { describeSchemaIssues, messageOf, UsageError } from "../core/errors.ts";
 import { parseJson } from "../core/text-file.ts";
+import { tryOr } from "../core/try-or.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
 import { compareResultSchema } from "./compare-schema.ts";
@@ -8,7 +9,6 @@ import { convergeResultSchema } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
-import { renameFaultsOfResult } from "./migrate/fault-names.ts";
 import { migrateResult } from "./migrate/result.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
 import { describeJsonFileKind } from "./stored-document.ts";
@@ -51,10 +51,14 @@ export function parseResult(text: string, source: string): Result {
       { code: "NEWER_RESULT" },
     );
   }
-  const parsed = resultSchema.safeParse(renameFaultsOfResult(value));
-  if (parsed.success) return migrateResult(parsed.data);
+  const parsed = upgradeAndValidateResult(value);
+  if (parsed.success) return parsed.data;
   throw broken(source, `${describeSchemaIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
+
+/** If a result is too damaged to upgrade, it is validated as it is, so that the error names the damaged field. */
+export const upgradeAndValidateResult = (stored: unknown): z.ZodSafeParseResult<Result> =>
+  resultSchema.safeParse(tryOr(() => migrateResult(stored), stored));
 
 function broken(source: string, problem: string): UsageError {
   return new UsageError(`${source} cannot be read as a result: ${problem}.`, { code: "BAD_RESULT" });

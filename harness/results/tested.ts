@@ -148,7 +148,7 @@ export const appFindingKey = ({ check, property = check, fault }: AppResult["fin
 });
 
 function readApp(result: AppResult): FindingsAndCoverage {
-  const { program, config, findings, trials = [], limits = [], redelivery } = result;
+  const { program, config, findings, trials = [], limits, redelivery } = result;
   const subject = formatProgramName(program, config.role);
   const ofRedelivery = redelivery && readSimulation({ ...redelivery, simulation: subject });
   return {

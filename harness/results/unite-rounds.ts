@@ -21,7 +21,7 @@ export function mergeRunsAsRounds(runs: readonly [RunResult, ...RunResult[]]): R
   const [first] = runs;
   const durationMs = runs.reduce((total, run) => total + run.durationMs, 0);
   const properties = first.properties && mergePropertyResults(runs.flatMap((run) => run.properties ?? []));
-  return { ...unite(runs), properties, durationMs, ...statusOf(runs), seed: first.seed };
+  return { ...unite(runs), ...(properties && { properties }), durationMs, ...statusOf(runs), seed: first.seed };
 }
 
 function unite(runs: readonly [RunResult, ...RunResult[]]): RunResult {

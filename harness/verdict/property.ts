@@ -74,14 +74,21 @@ export const assumptionSchema = z.object({
 
 export type Assumption = z.infer<typeof assumptionSchema>;
 
+/** The fields of the kinds of results that always have a property table, even if the run was interrupted. */
+export const propertyTableFields = {
+  properties: z.array(propertySchema),
+  limits: z.array(notGuaranteedSchema),
+} as const;
+
 /** The result fields from which the verdict is derived. */
 export const verdictSchemaFields = {
-  properties: z.array(propertySchema).optional(),
+  /** Absent for a matrix, a benchmark, a comparison and `--zoo`, and while a search is unfinished. */
+  properties: propertyTableFields.properties.optional(),
   /**
    * The properties that were skipped or not applicable, each with a short reason: `fencing: the lock has no tokens`.
    */
   leftOut: z.array(z.string()).optional(),
-  limits: z.array(notGuaranteedSchema).optional(),
+  limits: propertyTableFields.limits.optional(),
   assumptions: z.array(assumptionSchema).optional(),
   /** The entries in the known-findings file that apply to this run. */
   known: z.array(knownFindingSchema).optional(),

@@ -101,7 +101,7 @@ function lockSeries(result: LockResult, side: Side): MetricSeries[] {
   ]);
 }
 
-const sharesKeys = ({ config }: LockResult): boolean => (config?.keys ?? "per-job") !== "per-job";
+const sharesKeys = ({ config }: LockResult): boolean => (config.keys ?? "per-job") !== "per-job";
 
 /** The p99 wait for a lock. The median is not compared, because it would favor an unfair lock. */
 const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] =>

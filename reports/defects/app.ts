@@ -15,7 +15,7 @@ export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
 
 /** Each kind of violation is one defect. It shows its first occurrence, and names all faults that caused it. */
 export function listAppDefects(result: AppResult): Defect[] {
-  const { properties = [], trials = [], redelivery, help, status, statusReason, known } = result;
+  const { properties, trials = [], redelivery, help, status, statusReason, known } = result;
   const subject = formatProgramName(result.program, result.config.role);
   const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
   const ofSteps = result.findings.filter(({ story }) => story);

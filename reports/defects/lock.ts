@@ -52,7 +52,7 @@ function listBugs(result: LockResult | ExploreResult): LockBug[] {
     defects.map((searched) => ({
       searched,
       cause: causeOfDefect({ findings }, searched),
-      consequences: (searched.consequences ?? []).map((index): ShownFinding => findings[index]!),
+      consequences: searched.consequences.map((index): ShownFinding => findings[index]!),
     })),
   );
   const listed = new Set(result.kind === "explore" ? result.defects.flatMap(({ findings }) => findings) : []);

@@ -103,7 +103,7 @@ function stepTable(crashes: CrashSteps): ReportBlock[] {
   return [table, ...(steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [note] : []), ...ignoredLines];
 }
 
-function trialTable({ outcomes = [] }: AppResult, trials: readonly FaultTrialOutcome[]): ReportBlock[] {
+function trialTable({ outcomes }: AppResult, trials: readonly FaultTrialOutcome[]): ReportBlock[] {
   if (trials.length === 0) return [];
   const areCounted = !trials.some(({ isUncounted }) => isUncounted);
   const rows = trials.map((trial): TableCell[] => {
@@ -146,7 +146,7 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly FaultTrialOut
 const MAX_ROWS = 30;
 
 /** What the program did during each fault, and how soon it worked again. */
-function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): ReportBlock[] {
+function outcomeTable({ outcomes }: Pick<AppResult, "outcomes">): ReportBlock[] {
   if (outcomes.length === 0) return [];
   const hasRequests = outcomes.some(({ requests }) => requests);
   const rows = outcomes
@@ -180,7 +180,7 @@ function requestCells(requests: FaultOutcome["requests"]): TableCell[] {
   ];
 }
 
-function outputLinks({ output = [] }: AppResult): ReportBlock[] {
+function outputLinks({ output }: AppResult): ReportBlock[] {
   const files = output.filter((file) => /^output\/[\w.-]+$/.test(file));
   if (files.length === 0) return [];
   const links = () => html`<p>${files.map((file) => html`<a href="${file}">${file.slice("output/".length)}</a> `)}</p>`;
@@ -216,12 +216,12 @@ export function appHeadline(result: AppResult): string {
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;
-    const except = result.limits?.length ? ", apart from the failures listed as not guaranteed" : "";
+    const except = result.limits.length > 0 ? ", apart from the failures listed as not guaranteed" : "";
     if (crashPoints > 0 && faults.length === 0)
       return `All checks passed at ${plural(crashPoints, "crash point", "crash points")}${except}.`;
     const injected = faults.length + crashPoints;
     const under = injected === 0 ? "without faults" : `with ${plural(injected, "fault", "faults")}`;
-    const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
+    const isPerfect = done > 0 && twice + lost === 0 && result.limits.length === 0;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
     return `All checks passed ${under}${except}.`;

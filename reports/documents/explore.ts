@@ -6,7 +6,7 @@ import { escapeAndTruncate, formatDuration, formatNumber, interruptedHeadline, p
 
 /** The report of `harness explore`: the warnings, and the faults that the lock tolerates. */
 export function buildExploreReport(result: ExploreResult): ReportDocument {
-  const { lock, ttlMs, durationMs, suspicions = [], margins } = result;
+  const { lock, ttlMs, durationMs, suspicions, margins } = result;
   const isRenewed = !margins.some(({ fault }) => fault === "long job");
   const where = result.realTrials
     ? "on real processes"

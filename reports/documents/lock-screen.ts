@@ -90,7 +90,7 @@ const USUAL_LIMITS_LINE =
 
 /** The tolerated failures of each lock in one sentence, without the advice that the report adds. */
 function listNotGuaranteed(result: LockResult): string[] {
-  const byMessage = groupBy(result.limits ?? [], ({ message }) => message);
+  const byMessage = groupBy(result.limits, ({ message }) => message);
   const hasUsual = USUAL_LIMITS.every(
     (message) => byMessage.get(message)?.length === locksWithoutBaselines(result).length,
   );

@@ -23,7 +23,7 @@ function listNames(all: readonly string[]): string {
   );
 }
 
-function describeJob({ calls, uncountedCalls, data, logs = [] }: NonNullable<WorkerTest["job"]>): string {
+function describeJob({ calls, uncountedCalls, data, logs }: NonNullable<WorkerTest["job"]>): string {
   const sends = calls.length > 0 ? `sends ${listNames(calls)} (stubbed)` : "sends nothing";
   const uncounted = [...uncountedCalls, ...logs];
   return [
@@ -84,7 +84,7 @@ const nameTrial = ({ fault, role }: FaultTrialOutcome): string =>
 
 /** Puts the table of situations first. The details of steps and trials remain in the report. */
 export function addWorkerRows(document: ReportDocument, result: AppResult, { job, rows }: WorkerTest): ReportDocument {
-  const { limits = [], leftOut = [], trials = [], status } = result;
+  const { limits, leftOut = [], trials = [], status } = result;
   const hasFailed = status === "failed";
   const cells = [
     ...rows

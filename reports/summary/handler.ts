@@ -17,7 +17,7 @@ const MARKER_CAVEATS = [
 /** Tells users what their own job handler must do to be as safe as the handler that passed. */
 export function adviseOnJobHandler(result: LockResult): string[] {
   const { status, power, arms, plainHandler = [] } = result;
-  const { handler = "redelivery check" } = result.plan;
+  const { handler } = result.plan;
   if (status !== "passed" || power === null || handler === "plain") return [];
   const hasPlainDuplicates = plainHandler.some(
     ({ arm, duplicated }) => duplicated > 0 && arms.some(({ name, role }) => name === arm && role === "lock"),

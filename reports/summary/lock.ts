@@ -37,7 +37,7 @@ export function lockRunHeadline(result: LockResult): string {
   if (isDecidedByAssertions(result)) return escapeAndTruncate(result.statusReason, 1000);
   if (result.status === "failed") return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
   if (result.status === "unknown") {
-    const { power, doubts = [], properties = [], latency = [], fullLoad = [] } = result;
+    const { power, doubts = [], properties, latency = [], fullLoad = [] } = result;
     const mismatch = [...latency, ...fullLoad].find(({ audit }) => audit);
     if (mismatch) return `No verdict: under load, Redis's counters did not match the calls of ${mismatch.arm}.`;
     const untested = listPropertyNamesInState("not tested", properties);
@@ -64,7 +64,7 @@ export function lockRunHeadline(result: LockResult): string {
       : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
   if (isIncident(result))
     return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;
-  const checks = new Set(result.properties?.map(({ name }) => name)).size;
+  const checks = new Set(result.properties.map(({ name }) => name)).size;
   const hasUntested = result.leftOut?.some(isMissingSituation);
   if (hasUntested) return `${outcome}. ${plural(checks, "check")} passed.`;
   return `${outcome}. All ${checks > 1 ? `${checks} ` : ""}checks passed.`;

@@ -194,7 +194,7 @@ class LongRealRun {
   }
 
   private hasNewFinding(part: LockResult): boolean {
-    const { properties = [] } = applyAcceptedFindings(part, this.request.accepted ?? []);
+    const { properties } = applyAcceptedFindings(part, this.request.accepted ?? []);
     return properties.some((row) => row.state === "violated" && !row.isKnown);
   }
 

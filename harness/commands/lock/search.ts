@@ -206,9 +206,7 @@ export async function markLocksThatDoNotExclude(
   }
   if (rows.length === 0) return result;
   const doubts = rows.map(({ message }) => message);
-  const others = (result.properties ?? []).filter(
-    ({ arm, name }) => !rows.some((row) => row.arm === arm && row.name === name),
-  );
+  const others = result.properties.filter(({ arm, name }) => !rows.some((row) => row.arm === arm && row.name === name));
   const properties = [...rows, ...others];
   const leftOut = result.leftOut?.filter((line) => !line.startsWith("mutual exclusion: "));
   return { ...result, properties, leftOut, doubts, status: verdictOf(properties), statusReason: doubts.join(" ") };

@@ -161,12 +161,12 @@ class SweepRecorder {
       warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
       doubts: doubts.length > 0 ? doubts : undefined,
     };
-    const rows = judged.flatMap((part) => part.properties ?? []);
+    const rows = judged.flatMap((part) => part.properties);
     const properties = [...mergePropertyResults(rows), ...listUnansweredTtls(sweep), ...listOverloaded(sweep)];
     // A pass at one step must not hide that the lock made no progress at another, or that the faults there could not
     // test its jobs.
     const needed = isSweptUnderFaults(of) ? ["progress", "jobs"] : ["progress"];
-    const untested = judged.flatMap(({ value, properties = [] }) =>
+    const untested = judged.flatMap(({ value, properties }) =>
       properties.flatMap(({ arm, name, ...row }) =>
         needed.includes(name) && row.state === "not tested"
           ? [{ arm, property: name, message: `With ${formatSweepStep(of, value)}: ${row.message}` }]

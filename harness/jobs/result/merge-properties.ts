@@ -28,7 +28,7 @@ export function mergeProperties(properties: readonly Property[]): Property[] {
  * @param timed the timed trials, judged again
  */
 export function replaceTimedTrials(stored: AppResult, timed: AppResult): AppResult {
-  const { trials = [], properties = [], crashSteps, worker, redelivery } = stored;
+  const { trials = [], properties, crashSteps, worker, redelivery } = stored;
   if (!crashSteps && !worker && !redelivery) return { ...timed, findings: keepSourceLines(stored, timed) };
   const steppedTrials = trials.filter(({ round }) => round === 0);
   const stepped = stored.findings.filter(({ story, trial }) => story || steppedTrials.some(({ id }) => id === trial));
@@ -38,10 +38,10 @@ export function replaceTimedTrials(stored: AppResult, timed: AppResult): AppResu
     worker?.rows.some(({ state }) => state === "not tested");
   const stands = ({ name, state }: Property) =>
     state === "held" ||
-    !timed.properties?.some((other) => other.name === name) ||
+    !timed.properties.some((other) => other.name === name) ||
     (state === "violated" ? stepped.some(({ property }) => property === name) : hasOpenRow);
   const findPlace = ({ name }: Property) => properties.findIndex((other) => other.name === name);
-  const merged = mergeProperties([...properties.filter(stands), ...(timed.properties ?? [])]).sort(
+  const merged = mergeProperties([...properties.filter(stands), ...timed.properties]).sort(
     (a, b) => findPlace(a) - findPlace(b),
   );
   const status = stored.status === "interrupted" ? stored.status : verdictOf(merged);

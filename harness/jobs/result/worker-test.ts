@@ -393,7 +393,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
       ...(job?.unusedReads ?? []).map(assumeRead),
     ]),
   ];
-  const properties = mergeProperties([...own, ...(timed.properties ?? [])]);
+  const properties = mergeProperties([...own, ...timed.properties]);
   const untested = rows
     .filter(({ state }) => state === "not tested")
     .map((row) => {
@@ -425,7 +425,7 @@ export function addSteppedRows(timed: AppResult, plan: AppPlan, seen: WorkerObse
       most: Math.max(jobs.most, sum("twice") > 0 ? 2 : Math.min(1, sum("offered"))),
     },
     help: findings[0] ? (findings[0].story?.fix ?? null) : timed.help,
-    limits: [...listLimits(seen, plan, guarantee), ...(timed.limits ?? [])],
+    limits: [...listLimits(seen, plan, guarantee), ...timed.limits],
     leftOut: [
       ...new Set([
         ...(timed.leftOut ?? []),

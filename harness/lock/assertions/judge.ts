@@ -164,7 +164,7 @@ export function withAssertionResults(result: LockResult, assertions: readonly As
     if (state !== "held") return { arm, name, state, message };
     return decidePassedOrUntested({ arm, name }, { claim: "lock: limit", evidence: { measured: true } });
   });
-  const properties = [...(result.properties ?? []), ...rows];
+  const properties = [...result.properties, ...rows];
   // Limits alone cannot make a run pass, and an interrupted run has no verdict yet.
   const mayChange = result.status === "passed" || (result.status === "unknown" && verdictOf(rows) === "failed");
   const status = mayChange ? verdictOf(properties) : result.status;

@@ -47,7 +47,7 @@ export class LongRunTotals {
   add(result: LockResult, facts: PartFacts): void {
     const { loadMs = result.plan.roundMs * result.plan.rounds, holdfastRssBytes, memory } = facts;
     this.done += 1;
-    const part = { ...result, properties: (result.properties ?? []).flatMap((row) => this.weigh(row, result)) };
+    const part = { ...result, properties: result.properties.flatMap((row) => this.weigh(row, result)) };
     this.merged = this.merged ? mergeParts(this.merged, part, [this.loadMs, loadMs]) : part;
     this.loadMs += loadMs;
     if (facts.isShown) this.shown = { result, part: this.done };
@@ -83,7 +83,7 @@ export class LongRunTotals {
       arms,
       parts: { planned, done, shown: shown.part, timeline },
     };
-    const properties = merged.properties ?? [];
+    const { properties } = merged;
     return {
       ...whole,
       leftOut: whole.leftOut?.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
@@ -124,11 +124,11 @@ function mergeParts(total: LockResult, part: LockResult, loadsMs: readonly numbe
     ...total,
     ...mergeDuplicateStatistics(both),
     arms: total.arms.map((arm, index) => ({ ...arm, ...mergeRoundMetrics([arm, part.arms[index]!], loadsMs) })),
-    properties: mergePropertyResults(both.flatMap(({ properties = [] }) => properties)),
+    properties: mergePropertyResults(both.flatMap(({ properties }) => properties)),
     findings: mergeFindingLists(both.map(({ findings }) => findings)),
     suspicions: mergeFindingLists(both.map(({ suspicions = [] }) => suspicions)),
     limits: keepFirstOfEach(
-      both.flatMap(({ limits = [] }) => limits),
+      both.flatMap(({ limits }) => limits),
       ({ arm, message }) => `${arm}\n${message}`,
     ),
     // A warning that recurs with other numbers would otherwise be listed once for each part.

@@ -12,15 +12,9 @@ import type { LockResult } from "../lock-schema.ts";
 type Result = LockResult | ExploreResult | AppResult | ConvergeResult;
 
 /** Adds a missing property table, with one row for each check that ran. The stored verdict is unchanged. */
-export function addMissingPropertyResults<Stored extends { kind: string; properties?: unknown }>(
-  result: Stored,
-): Stored {
-  return isWithoutTable(result) ? { ...result, ...makeTable(result) } : result;
-}
-
-function isWithoutTable(result: { kind: string; properties?: unknown; mode?: unknown }): result is Result {
-  const { kind, properties, mode } = result;
-  return properties === undefined && ["lock", "explore", "app", "converge"].includes(kind) && mode !== "zoo";
+export function addMissingPropertyResults<Stored extends Result>(result: Stored): Stored {
+  const isZoo = result.kind === "converge" && result.mode === "zoo";
+  return result.properties === undefined && !isZoo ? { ...result, ...makeTable(result) } : result;
 }
 
 type Table = Pick<Result, "properties" | "limits" | "warnings">;

@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, 
 import { join, resolve } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import type { ConvergeResult } from "../../../harness/results/converge-schema.ts";
-import { lockResult } from "../../fixtures/results/lock-result.ts";
+import { oldLockResult } from "../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
 import { folderForTest, startHarness } from "../../support/run-harness.ts";
 import { shareCommand } from "../../support/shared-command.ts";
@@ -12,7 +12,7 @@ const { folder, run: harness } = shareCommand();
 describe("harness report", () => {
   beforeEach(() => {
     mkdirSync(join(folder, "harness-results", "lock-1"), { recursive: true });
-    writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(lockResult()));
+    writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(oldLockResult()));
     symlinkSync("lock-1", join(folder, "harness-results", "latest"));
   });
 
@@ -71,7 +71,7 @@ describe("harness report", () => {
   });
 
   test("rejects a result in a newer format, and names both versions", async () => {
-    const newer = { ...lockResult(), schema: "harness.result/2" };
+    const newer = { ...oldLockResult(), schema: "harness.result/2" };
     writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(newer));
     const { exitCode, stderr } = await harness("report");
     expect(exitCode).toBe(64);
@@ -80,7 +80,7 @@ describe("harness report", () => {
 
   test("prints the stored result with --json, adding the properties that version 0.1 did not store", async () => {
     const { properties, limits, ...stored } = JSON.parse((await harness("report", "--json")).stdout);
-    const { plan, ...original } = JSON.parse(JSON.stringify(lockResult()));
+    const { plan, ...original } = JSON.parse(JSON.stringify(oldLockResult()));
     expect(stored).toEqual({ ...original, plan: { ...plan, handler: "redelivery check" } });
     expect([properties[0].state, limits]).toEqual(["held", []]);
   });
@@ -124,7 +124,7 @@ describe("harness replay", () => {
       '{"schema":"harness.plan/99","kind":"lock"}',
       "it is a plan in format version 99, but this version of Holdfast reads only version 1.",
     ],
-    [JSON.stringify(lockResult()), "it is a result. Name its folder,"],
+    [JSON.stringify(oldLockResult()), "it is a result. Name its folder,"],
     [JSON.stringify(matrixResult()), "it is a result. Run it again with: npx harness matrix"],
   ])("rejects a file that is not a valid plan with a one-line error (case %#)", async (text, message) => {
     writeFileSync(join(folder, "plan.json"), text);

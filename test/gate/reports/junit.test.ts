@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest";
 import { reported } from "../../fixtures/results/context.ts";
-import { hostileLockResult, lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
+import { hostileLockResult, lockResult, oldLockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { hostileMatrixResult, matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("JUnit of a lock run", () => {
   it("a lock run's JUnit report has a case for each lock and check", () => {
-    const xml = reported("junit", { ...lockResult(), checks: ["exclusion", "fencing"] });
+    const xml = reported("junit", { ...oldLockResult(), checks: ["exclusion", "fencing"] });
     expect(xml.match(/<testcase [^>]*/g)?.map((one) => one.replace(/ time=.*/, ""))).toEqual([
       '<testcase classname="lock run" name="verdict"',
       '<testcase classname="lock set-nx" name="exclusion"',

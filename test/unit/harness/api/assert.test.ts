@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
 import { assertConverges, assertHolds } from "../../../../harness/api/assert.ts";
+import { storedIn } from "../../../../harness/api/run-folder.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { convergeResult, failedConvergeResult } from "../../../fixtures/results/converge-result.ts";
-import { lockResult } from "../../../fixtures/results/lock-result.ts";
+import { lockResult, oldLockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
 
 test("assertHolds and assertConverges accept a passing result, and assertConverges throws an AssertionError for a failing one", () => {
   assertHolds(lockResult());
@@ -35,4 +36,14 @@ test("the error from assertConverges keeps its actual, expected and operator fie
   expect(() => assertConverges(failedConvergeResult())).toThrow(
     expect.objectContaining({ actual: "no", expected: "yes", operator: "assertConverges", showDiff: false }),
   );
+});
+
+test("the error from assertHolds names the run's folder", () => {
+  const failed = lockResult({ status: "failed", findings: [overlapFinding()] });
+  expect(() => assertHolds(storedIn(failed, "/results/lock-1"))).toThrow(/Stored: .*results\/lock-1$/);
+});
+
+test("assertHolds judges a result that version 0.1 stored", () => {
+  const failed = oldLockResult({ status: "failed", findings: [overlapFinding()] });
+  expect(() => assertHolds(failed)).toThrow("set-nx did not hold");
 });

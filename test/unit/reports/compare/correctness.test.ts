@@ -213,7 +213,7 @@ test.each([
 
 test("a comparison counts a new bug with two symptoms as one failure, and stores the steps that lead to it", () => {
   const findings = [overlapFinding(), { ...overlapFinding(), check: "duplicates", class: "concurrent" }];
-  const head = migrateResult(lockResult({ status: "failed", findings }));
+  const head = lockResult({ status: "failed", findings });
   const { correctness, defects } = compared(migrateResult(lock), head, { paired: false });
   expect(correctness.filter(({ fails }) => fails)).toHaveLength(1);
   expect(defects).toMatchObject([{ steps: expect.arrayContaining([expect.objectContaining({ isFault: true })]) }]);

@@ -23,6 +23,7 @@ const round = (number, more = {}) => ({
 });
 const lock = (rounds, role = "lock") => ({
   kind: "lock",
+  config: {},
   plan: {},
   arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }],
 });

@@ -18,7 +18,7 @@ describe("a lock report's headline", () => {
 
   it("the headline of a passing lock run says that there were no duplicates", () => {
     expect(lockRunHeadline(lockResult())).toMatch(
-      /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
+      /^No duplicates with set-nx plus the "already done\?" check\. All 3 checks passed\.$/,
     );
   });
 

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { migrateResult } from "../../../../harness/results/migrate/result.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
@@ -18,7 +17,7 @@ test("a run with faults names every skipped test", () => {
 });
 
 test("--rate max lists the checks that it cannot cover in the report, but not on the screen", () => {
-  const base = migrateResult(lockResult({ faults: false }));
+  const base = lockResult({ faults: false });
   const arms = base.arms.map((arm) => ({ ...arm, cyclesPerSecond: 5_000 }));
   const result = { ...base, arms, tests, leftOut: ["ownership: no command trace"] };
   expect(screenOf(result)).not.toMatch(/Not covered|Skipped/);

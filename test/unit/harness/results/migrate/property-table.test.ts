@@ -4,15 +4,16 @@ import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
 import { appResult } from "../../../../fixtures/results/app-result.ts";
 import { convergeResult, failedConvergeResult, zooResult } from "../../../../fixtures/results/converge-result.ts";
 import { exploreResult } from "../../../../fixtures/results/explore-result.ts";
-import { lockResult, overlapFinding, shortLeaseTrial } from "../../../../fixtures/results/lock-result.ts";
+import { oldLockResult, overlapFinding, shortLeaseTrial } from "../../../../fixtures/results/lock-result.ts";
 import { passedLock } from "../../../../fixtures/results/with-properties.ts";
 
-const failedLock = () => lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
+const failedLock = () =>
+  oldLockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
 
 test.each([
-  ["a passed lock", lockResult],
+  ["a passed lock", oldLockResult],
   ["a failed lock", failedLock],
-  ["a lock without a verdict", () => lockResult({ status: "unknown" })],
+  ["a lock without a verdict", () => oldLockResult({ status: "unknown" })],
   ["a search", exploreResult],
   ["a program", () => ({ ...appResult(), properties: undefined })],
   ["replicas that converge", convergeResult],
@@ -42,14 +43,14 @@ test("migrating an old result fails only the lock with the finding, and passes t
 
 test("migrating an old result lists a failure that no lock can prevent as not guaranteed", () => {
   const { properties, limits } = addMissingPropertyResults(
-    lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }),
+    oldLockResult({ findings: [{ ...overlapFinding(), inherent: true }] }),
   );
   expect([verdictOf(properties), limits.length]).toEqual(["passed", 1]);
 });
 
 test("migrating an old result adds the lease expiry caveat for a lock without fencing", () => {
   const limits = (change) =>
-    addMissingPropertyResults({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
+    addMissingPropertyResults({ ...oldLockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
   expect(limits({})[0].message).toMatch(/Renew the lock while the job runs, and use fencing tokens\.$/);
   expect(limits({ renewed: true })[0].message).toMatch(/\. Use fencing tokens\.$/);
   expect(limits({ fenced: true })).toEqual([]);
@@ -59,7 +60,7 @@ test("migrating an old result turns a defect found in virtual time into a warnin
   const explored = [{ arm: "set-nx", schedules: 9, mistakes: ["It hung"], command: "npx harness explore" }];
   const warnings = (verdict) => {
     const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];
-    return addMissingPropertyResults({ ...lockResult(), warnings: [], explored, trials }).warnings;
+    return addMissingPropertyResults({ ...oldLockResult(), warnings: [], explored, trials }).warnings;
   };
   expect(warnings("unknown")).toEqual(["In virtual time, set-nx had a defect: It hung."]);
   expect(warnings("held")).toEqual([

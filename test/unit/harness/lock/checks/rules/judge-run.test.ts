@@ -99,7 +99,8 @@ describe("merging a run's rounds, trials and searches", () => {
     evidence: [],
     ...more,
   });
-  const searched = (events, ...findings) => judged(events, undefined, { explored: [{ findings }, {}] });
+  const searched = (events, ...findings) =>
+    judged(events, undefined, { explored: [{ findings, properties: [] }, { properties: [] }] });
   rule(
     "a simulated search's finding is added to a run once per lock and kind, and an unavoidable one is listed separately",
     (one) => {
