@@ -28,8 +28,9 @@ async function runWithShare(share: number, timeMs?: number) {
 test.each([
   // Even with a full CPU, the mocked machine is too slow to reach the minimum number of schedules.
   { share: 1, status: "passed", seconds: 60 },
-  { share: 0.1, status: "passed", seconds: 100 },
-  { share: 0.01, status: "unknown", seconds: 300 },
+  // Time spent waiting for a CPU does not count, so a pass needs the same work on any machine.
+  { share: 0.5, status: "passed", seconds: 120 },
+  { share: 0.1, status: "unknown", seconds: 300 },
 ])(
   "a convergence search that gets $share of a CPU and has no --time runs for $seconds s and ends as $status",
   async ({ share, ...expected }) => {
