@@ -185,7 +185,7 @@ export const appOptions = {
     type: stringParser("COMMAND"),
     examples: ["node enqueue.js", "node enqueue.js {id}"],
     whenAbsent: "none; the program finds its own work",
-    summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
+    summary: "Command that adds all jobs. If it contains {id} or {uuid}, it runs once for each job",
   }),
   due: option({
     group: WORK_HELP_GROUP,

@@ -3,7 +3,7 @@
 import { ORDINARY_EVENTS_TEST } from "../contracts/command-fault.ts";
 import type { OptionValues } from "../core/config/option.ts";
 import { invalidOptionsError } from "../core/errors.ts";
-import { type AppPlan, listSteppedFaults, type PlannedSituation } from "../service/plan.ts";
+import { type AppPlan, addsOneJob, listSteppedFaults, type PlannedSituation } from "../service/plan.ts";
 import { UNSEEN_STORES } from "../service/providers/known-ports.ts";
 import type { appOptions } from "./options.ts";
 import { canRun, DEFAULT_FAULTS, type DefaultFaultName, getSituation } from "./situations.ts";
@@ -40,7 +40,7 @@ function explainUnstepped(values: Options, fault: DefaultFaultName): string | un
   if (fault !== REDELIVER_FAULT && fault !== "claim-race" && assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION))
     return `--assume ${SKIP_PER_STEP_KILLS_ASSUMPTION}`;
   // A producer without {id} may add its jobs only once, and the timed trials need them to observe the effect.
-  if (hasStubs || !hasEffectOption(values) || start === undefined || start.includes("{id}")) return undefined;
+  if (hasStubs || !hasEffectOption(values) || start === undefined || addsOneJob(start)) return undefined;
   if (values.effectCommand !== undefined) return "with --effect-command, --start needs {id}";
   return onlyFaults.includes(fault)
     ? undefined

@@ -3,7 +3,7 @@ import { setMaxListeners } from "node:events";
 import { UsageError } from "../core/errors.ts";
 import { createFailureChannel, sleepUnlessAborted } from "../core/waiting.ts";
 import { type Balancer, fillIds, type JobIds, quotedAnswers, sendRequest } from "./http.ts";
-import type { Work } from "./plan.ts";
+import { UUID_IN_COMMAND, type Work } from "./plan.ts";
 import { openQueue, type QueueAccess } from "./queues/bullmq-queue.ts";
 import { listAnswers } from "./record/events.ts";
 import type { Recorder } from "./record/recorder.ts";
@@ -67,9 +67,13 @@ function makeUuid(seed: number, id: string): string {
   return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, "$1-$2-4$3-8$4-$5");
 }
 
-/** The `{uuid}` of a job from `--bullmq`. It is the same in every run, so that the user's seed rows can have it too. */
+/** The `{uuid}` of a queue's job. It is the same in every run, so that the user's seed rows can have it too. */
 export const makeJobUuid = (id: number | string): string =>
   `${String(id).padStart(8, "0")}-0000-4000-8000-${String(id).padStart(12, "0")}`;
+
+/** The `--start` command that adds the job with this number. */
+export const fillCommand = (command: string, id: string): string =>
+  command.replaceAll("{id}", id).replace(UUID_IN_COMMAND, makeJobUuid(id));
 
 export function createLoad(options: LoadOptions): Load {
   const { work, nextId, isFaultFree, runProducer, recorder, http, isClient, producedNs } = options;
@@ -125,15 +129,15 @@ export function createLoad(options: LoadOptions): Load {
     }
     // Only the command knows which answers it expects, so its exit code decides.
     return (
-      "command" in work &&
-      (await produce(work.command.replaceAll("{id}", job.id), false, () => recorder.noteRefusal(job.id)))
+      "command" in work && (await produce(fillCommand(work.command, job.id), false, () => recorder.noteRefusal(job.id)))
     );
   }
 
   async function addJob(tries: number | undefined): Promise<void> {
     const id = String(nextId());
-    const uuid = work.from === "bullmq" ? makeJobUuid(id) : makeUuid(options.seed, id);
-    recorder.noteOffer(id, "data" in work ? uuid : undefined);
+    const uuid = work.from === "requests" ? makeUuid(options.seed, id) : makeJobUuid(id);
+    const hasUuid = "command" in work ? work.command.includes("{uuid}") : "data" in work;
+    recorder.noteOffer(id, hasUuid ? uuid : undefined);
     const isAccepted = await addOne({ id, uuid }, tries);
     recorder.noteOfferEnd(id, isAccepted);
     if (isAccepted) options.onAccepted?.();

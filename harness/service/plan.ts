@@ -174,10 +174,17 @@ export type AppPlan = z.infer<typeof appPlanSchema>;
 export const listSteppedFaults = ({ situations = [] }: Pick<AppPlan, "situations">): WorkerFault[] =>
   WORKER_FAULTS.filter((fault) => situations.some((one) => one.fault === fault && one.runs.includes("stepped")));
 
+/** Matches `{uuid}` in a `--start` command. `${uuid}` is a variable of the user's own script. */
+export const UUID_IN_COMMAND = /(?<!\$)\{uuid\}/g;
+
+/** Whether a `--start` command adds one job, and so runs once for each. */
+export const addsOneJob = (command: string): boolean =>
+  command.includes("{id}") || command.search(UUID_IN_COMMAND) >= 0;
+
 /** Explains why a second job would equal the first. Undefined if their data can differ. */
 export function explainEqualJobs({ work }: AppPlan): string | undefined {
   if (work.from === "bullmq") return /\{(uu)?id\}/.test(work.data) ? undefined : "--data has no {id}";
-  return "command" in work && work.command.includes("{id}") ? undefined : "--start has no {id}";
+  return "command" in work && addsOneJob(work.command) ? undefined : "--start has no {id}";
 }
 
 /** How many jobs the run adds one by one. 0: they are added all at once, or the program finds them by itself. */

@@ -4,7 +4,7 @@ import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../jobs/infer/guess.ts";
 import { ASSUME_VALUES } from "../../jobs/options.ts";
 import { planSituations } from "../../jobs/plan-situations.ts";
 import { DECLARATIONS } from "../../service/assumptions.ts";
-import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../service/plan.ts";
+import { type AppPlan, addsOneJob, type EffectSource, type RequestIdentity, type Work } from "../../service/plan.ts";
 import { parseTimetable } from "../../service/timetable.ts";
 import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
@@ -143,7 +143,7 @@ function readWork({
     return { from: "bullmq", queue: bullmq, jobName, prefix: queuePrefix, data, jobOptions: options, jobs, perSecond };
   }
   if (start === undefined) return { from: "program" };
-  if (!start.includes("{id}")) return { from: "command", command: start };
+  if (!addsOneJob(start)) return { from: "command", command: start };
   return { from: "command for each job", command: start, jobs, perSecond };
 }
 

@@ -17,20 +17,30 @@ test("a counter of attempts is named in the title, with the option that ignores 
   expect(text).toMatch(/> \d+ \| countsAttempts/);
 });
 
-test("the screens lead from a job without its row to a verdict", async () => {
-  const options = ["--bullmq", "mail", "--postgres", "invoices.sql", "--only-faults", "redeliver"];
-  const run = (...more: string[]) =>
-    runWorkerTest([...options, "--background-within", "500ms", ...more], "node invoices.mjs");
-  expect((await run()).text).toContain("In --data, write {uuid} instead of {id}.");
-
-  const { exitCode, text, result } = await run("--data", '{"id":"{uuid}"}');
-  expect(exitCode, text).toBe(2);
-  expect(text).toMatch(/This query of the job found no row: SELECT \* FROM invoices/);
+test.each([
+  ["--data", (id: string) => ["--bullmq", "mail", "--data", `{"id":"${id}"}`]],
+  ["--start", (id: string) => ["--start", `node add-invoice.mjs ${id}`]],
+])("one screen leads from a job without its UUID and its row to a verdict, with %s", async (option, addJob) => {
+  const options = ["--postgres", "invoices.sql", "--only-faults", "redeliver", "--background-within", "500ms"];
+  const run = (...more: string[]) => runWorkerTest([...options, ...more], "node invoices.mjs");
+  const { text, result } = await run(...addJob("{id}"));
+  expect(text).toContain(`In ${option}, write {uuid} instead of {id}.`);
+  expect(text).toContain("-- Replace the value of token_encrypted with one that your program can decrypt.");
 
   const seed = join(folderForTest(), "seed.sql");
   writeFileSync(seed, result.statusReason.match(/INSERT INTO .*/g).join("\n"));
-  const seeded = await run("--data", '{"id":"{uuid}"}', "--postgres", seed);
+  const seeded = await run(...addJob("{uuid}"), "--postgres", seed);
   expect(seeded.exitCode, seeded.text).toBe(0);
+});
+
+test("a job that finds no row inside its lock gets a draft of the seed", async () => {
+  const options = ["--bullmq", "mail", "--data", '{"id":"{uuid}"}', "--postgres", "invoices.sql"];
+  const { exitCode, text } = await runWorkerTest(
+    [...options, "--background-within", "500ms"],
+    "node invoices.mjs lock",
+  );
+  expect(exitCode, text).toBe(2);
+  expect(text).toMatch(/This query of the job found no row: SELECT \* FROM invoices .* INSERT INTO invoices/);
 });
 
 test("a suspected loss is announced, and survives an interruption as not confirmed", async () => {

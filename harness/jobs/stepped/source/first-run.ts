@@ -39,8 +39,6 @@ export class DefectiveJob extends FailingJob {
 /** Celery stores no failure unless it has a result backend, so only its log shows one. */
 const CELERY_FAILURE = /Task \S+ raised unexpected|Received unregistered task/;
 
-const USE_UUID = "The job needs a UUID as its id. In --data, write {uuid} instead of {id}.";
-
 const UNFINISHED = "The job did not finish, even";
 const USE_SMALLER_JOB = "If the job is only slow, give it less work, because this test runs it many times.";
 
@@ -166,7 +164,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
     const advice =
       refusal ??
-      (error?.includes("invalid input syntax for type uuid") ? USE_UUID : await explainMissingRows(deployment)) ??
+      (await explainMissingRows(deployment, error)) ??
       (call
         ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
         : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);

@@ -15,6 +15,7 @@ interface Column {
   /** PostgreSQL's letter for a group of types, such as N for numbers. */
   category: string;
   isRequired: boolean;
+  /** The first value that the column's enum or CHECK constraint lists. */
   firstLabel: string | null;
   parentTable: string | null;
   parentColumn: string | null;
@@ -22,7 +23,11 @@ interface Column {
 
 const LIST_COLUMNS = `select attname as name, format_type(atttypid, null) as type, typcategory as category,
     attnotnull and not atthasdef and attidentity = '' as "isRequired",
-    (select enumlabel from pg_enum where enumtypid = atttypid order by enumsortorder limit 1) as "firstLabel",
+    coalesce(
+      (select enumlabel::text from pg_enum where enumtypid = atttypid order by enumsortorder limit 1),
+      (select min(substring(pg_get_constraintdef(own.oid) from $$ = (?:ANY [(]+ARRAY[[][(]*)?'([^']*)'$$))
+        from pg_constraint own where own.conrelid = attrelid and own.contype = 'c' and own.conkey = array[attnum])
+    ) as "firstLabel",
     confrelid::regclass::text as "parentTable",
     (select attname from pg_attribute where attrelid = confrelid and attnum = confkey[1]) as "parentColumn"
   from pg_attribute join pg_type on pg_type.oid = atttypid
@@ -37,21 +42,27 @@ const LAST_JOB_ID = Math.max(...CRASH_IDS.batch);
 const JOB_UUID = "to_char(n, 'FM00000000') || '-0000-4000-8000-' || to_char(n, 'FM000000000000')";
 const MAX_QUERY_LENGTH = 200;
 const MAX_PARENT_DEPTH = 3;
+/** Matches PostgreSQL's error for a job's number in place of a UUID. */
+const NOT_UUID = new RegExp(`invalid input syntax for type uuid: "${REDELIVERED_ID}"`);
+/** Matches the columns whose values only the program can make. */
+const ENCRYPTED = /encrypted|cipher/i;
 
 /** A value for each job `n`, which equals `seen` for the first job. */
 function generalize(seen: string, { type, category }: Column): string {
-  if (seen === makeJobUuid(REDELIVERED_ID)) return `(${JOB_UUID})::${type}`;
+  if (seen === makeJobUuid(REDELIVERED_ID) || (seen === String(REDELIVERED_ID) && type === "uuid"))
+    return `(${JOB_UUID})::${type}`;
   if (seen === String(REDELIVERED_ID) && category === "N") return "n";
   const [before, after, more] = seen.split(String(REDELIVERED_ID));
   if (after === undefined || more !== undefined || category !== "S") return `${pg.escapeLiteral(seen)}::${type}`;
   return [before && pg.escapeLiteral(before), "n::text", after && pg.escapeLiteral(after)].filter(Boolean).join(" || ");
 }
 
-function makeSample({ name, type, category, firstLabel }: Column): string {
+function makeSample({ name, type, category, firstLabel, parentTable }: Column): string {
   if (type === "uuid") return `(${JOB_UUID})::uuid`;
   if (firstLabel !== null) return `${pg.escapeLiteral(firstLabel)}::${type}`;
-  if (category === "S" && /mail|recipient/i.test(name)) return "'user' || n || '@example.com'";
-  if (category === "S" && /url|endpoint/i.test(name)) return "'https://example.com/' || n";
+  const isOwnText = category === "S" && parentTable === null;
+  if (isOwnText && /mail|recipient/i.test(name)) return "'user' || n || '@example.com'";
+  if (isOwnText && /url|endpoint/i.test(name)) return "'https://example.com/' || n";
   return { S: "n::text", N: "n", B: "true", D: "now()" }[category] ?? `'{}'::${type}`;
 }
 
@@ -78,28 +89,44 @@ async function draftInserts(
     const giveKey = ({ name }: Column) => (name === column.parentColumn ? value : undefined);
     if (column.parentTable) inserts.push(...(await draftInserts(database, column.parentTable, giveKey, depth + 1)));
   }
+  for (const { column } of values.filter(({ column }) => ENCRYPTED.test(column.name)))
+    inserts.push(`-- Replace the value of ${column.name} with one that your program can decrypt.`);
   const names = values.map(({ column }) => quoteName(column.name)).join(", ");
   const rows = `SELECT ${values.map(({ value }) => value).join(", ")} FROM generate_series(1, ${LAST_JOB_ID}) n`;
   return [...inserts, `INSERT INTO ${table} (${names}) OVERRIDING SYSTEM VALUE ${rows} ON CONFLICT DO NOTHING;`];
 }
 
-/** The job's last own statement that found no row. Earlier ones may only have checked that the job is not done yet. */
+/**
+ * The job's last own statement that found no row, or that needed a UUID to look for one. Earlier ones may only have
+ * checked that the job is not done yet.
+ */
 function findEmptyQuery({ traffic }: Deployment): ProxiedCommand | undefined {
   const { commands, entries } = traffic.log;
   return commands.findLast(({ sql = "", kind, entries: [sent] }) => {
     const table = TABLE.exec(sql)?.[1]?.replaceAll('"', "");
     if (!sent || !table || hasRole("owns", table) || traffic.isBackgroundKind(kind)) return false;
     const reply = entries.slice(entries.indexOf(sent)).find((one) => one.kind === "reply" && one.text === sent.text);
+    if (NOT_UUID.test(reply?.reply ?? "")) return true;
     return /^select/i.test(sql.trim())
       ? reply?.reply === "no rows"
       : reply?.reply === "UPDATE 0" && /returning/i.test(sql);
   });
 }
 
-/** Undefined unless a query of the job's last run found nothing. */
-export async function explainMissingRows(deployment: Deployment): Promise<string | undefined> {
-  const query = findEmptyQuery(deployment);
-  if (!query) return undefined;
+function adviseOnUuid({ options: { plan }, traffic }: Deployment, error: string): string | undefined {
+  if (![error, ...traffic.log.entries.map(({ reply = "" }) => reply)].some((text) => NOT_UUID.test(text)))
+    return undefined;
+  return `The job needs a UUID as its id. In ${"command" in plan.work ? "--start" : "--data"}, write {uuid} instead of {id}.`;
+}
+
+/**
+ * Undefined unless a query of the job's last run found nothing, or needed a UUID. A user who lacks both the UUID and the
+ * row is told of both, which saves a run.
+ * @param error the error with which the job has failed
+ */
+export async function explainMissingRows(deployment: Deployment, error = ""): Promise<string | undefined> {
+  const [query, useUuid] = [findEmptyQuery(deployment), adviseOnUuid(deployment, error)];
+  if (!query) return useUuid;
   const [sql, parameters] = [query.sql!, query.listValues()];
   const conditions = new Map(
     [...sql.slice(sql.search(/\bwhere\b/i)).matchAll(CONDITION)].map(([, column, number, text, digits]) => [
@@ -112,7 +139,7 @@ export async function explainMissingRows(deployment: Deployment): Promise<string
     return seen === undefined ? undefined : generalize(seen, column);
   };
   const drafts = await deployment.data.inEachDatabase((database) => draftInserts(database, TABLE.exec(sql)![1]!, give));
-  const found = `This query of the job found no row:\n  ${redactAndTruncate(query.entries[0]!.text, MAX_QUERY_LENGTH)}`;
+  const found = `${useUuid ? `${useUuid}\n` : ""}This query of the job found no row:\n  ${redactAndTruncate(query.entries[0]!.text, MAX_QUERY_LENGTH)}`;
   const inserts = [...new Set(drafts.flat())].map((line) => `\n  ${redactSecrets(line)}`).join("");
   return `${found}\nIf the job needs that row, save ${inserts ? "this draft" : "its INSERT"} as seed.sql, and add a second option --postgres seed.sql.${inserts}`;
 }

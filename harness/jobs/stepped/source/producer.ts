@@ -7,7 +7,7 @@ import { listRedisDatabases } from "../../../sandbox/servers/addresses.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { fillIds } from "../../../service/http.ts";
-import { makeJobUuid, STAYS_AFTER_MS } from "../../../service/load.ts";
+import { fillCommand, makeJobUuid, STAYS_AFTER_MS } from "../../../service/load.ts";
 import { REDELIVERED_ID } from "../../../service/plan.ts";
 import { listBullQueues } from "../../../service/queues/bull-keys.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../../service/queues/bullmq-queue.ts";
@@ -78,7 +78,7 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID, is
       () => stop.abort(),
       () => {},
     );
-    const command = work.command.replaceAll("{id}", id);
+    const command = fillCommand(work.command, id);
     const { failure, wasEnded, lastLines } = await runCommand(
       command,
       { supervisor, cwd, env },

@@ -304,12 +304,15 @@ export class JobSource implements ActionSource {
   private async describeOutline(
     { data, processes, options, player }: Deployment,
     facts: DequeuedJob,
-    { tables, keys }: WrittenData,
+    { tables, keys, summary }: WrittenData,
     missingRows: string | undefined,
   ): Promise<ScenarioOutline> {
     const queueFields = listQueueFields(facts, await data.readCatalog());
     const changed = tables.filter((name) => !queueFields.includes(name));
-    if (changed.length + keys.length === 0 && this.name === JOB_SCENARIO_NAME)
+    // A job may use a key and leave nothing behind, as with a lock around the query that found no row.
+    const hasEffect =
+      options.plan.effects || summary.calls.length > 0 || summary.data.some((name) => !queueFields.includes(name));
+    if ((changed.length + keys.length === 0 || (missingRows && !hasEffect)) && this.name === JOB_SCENARIO_NAME)
       throw new UntestableJob(
         missingRows
           ? `The job did nothing. ${missingRows}`
