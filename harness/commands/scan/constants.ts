@@ -73,7 +73,7 @@ export class Constants {
   parse(file: string): ParsedFile {
     return getOrCompute(this.#files, file, () => {
       const program = parseSource(readSource(file), file);
-      const nodes = program ? [...walk(program)] : [];
+      const nodes = program ? walk(program) : [];
       const definitions: ParsedFile["definitions"] = new Map();
       for (const [name, value] of nodes.flatMap(([node]) => listDefinitions(node)))
         getOrCompute(definitions, name, () => []).push(value);

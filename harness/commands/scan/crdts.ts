@@ -105,7 +105,7 @@ function suggestTest(owner: Package, file: SourceFile, program: SyntaxNode, crdt
 
 /** Whether a module reads the time, and never takes a maximum, as a hybrid logical clock would. */
 function readsBareWallClock(program: SyntaxNode): boolean {
-  const callees = [...walk(program)].flatMap(([{ callee }]) => callee ?? []);
+  const callees = walk(program).flatMap(([{ callee }]) => callee ?? []);
   const readsClock = callees.some((callee) => nameOf(callee.object ?? callee) === "Date");
   return readsClock && !callees.some((callee) => nameOf(callee) === "max");
 }
@@ -189,7 +189,7 @@ function takesInstance({ params: [parameter] }: SyntaxNode, className: string): 
 function returnsNewData(node: SyntaxNode, isMethod: boolean): boolean {
   const results: SyntaxNode[] =
     node.body.type === "BlockStatement"
-      ? [...walk(node.body)].flatMap(([{ type, argument }, ancestors]) =>
+      ? walk(node.body).flatMap(([{ type, argument }, ancestors]) =>
           type === "ReturnStatement" && argument && !ancestors.some(isFunction) ? argument : [],
         )
       : [node.body];

@@ -51,6 +51,7 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
   const sources = packages.flatMap(({ sources }) => sources).filter((one) => !one.isTest && JAVASCRIPT.test(one.name));
   const constants = new Constants();
   const helperCalls = new Map<string, Call[]>();
+  const callersByName = new Map<string, SourceFile[]>();
 
   /**
    * Lists the calls of functions with this name. A call in a helper is listed once for each call of that helper, if the
@@ -61,31 +62,28 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     name: string,
     { followsHelpers = true, needsQueue = false } = {},
   ): Call[] {
-    const pattern = new RegExp(String.raw`\b${name.replaceAll("$", "\\$")}\s*[(<]`);
-    return files
-      .filter(({ text }) => pattern.test(text))
-      .flatMap((file) =>
-        constants.parse(file.path).nodes.flatMap(([node, ancestors]) => {
-          if (!node.callee || nameOf(node.callee) !== name) return [];
-          const callIn = (scope: Scope, place: SourceFile): Call => {
-            const values = constants.evaluateArguments(node.arguments, scope);
-            return { file: place, scope, callee: node.callee, values };
-          };
-          const at = ancestors.findIndex(isFunction);
-          const helper = ancestors[at];
-          const scope = helper ? constants.enter(helper, undefined, { file: file.path }) : { file: file.path };
-          if (needsQueue && !mayBeQueue(node.callee.object, scope)) return [];
-          const direct = callIn(scope, file);
-          const helperName = helper && (nameOf(helper.id ?? helper.key) ?? nameOf(ancestors[at + 1]?.id));
-          if (direct.values.every(isKnown) || !helperName || !followsHelpers) return [direct];
-          const through = listHelperCalls(helperName, file, helper.key ? nameOf(ancestors.find(isClass)) : undefined)
-            // A helper may have the name of the function that it calls.
-            .filter((outer) => outer.callee !== node.callee)
-            .map((outer) => callIn(constants.enter(helper, outer.values, { file: file.path }), outer.file))
-            .filter((call) => countKnown(call) > countKnown(direct));
-          return through.length > 0 ? through : [direct];
-        }),
-      );
+    return selectCallers(files, name).flatMap((file) =>
+      constants.parse(file.path).nodes.flatMap(([node, ancestors]) => {
+        if (!node.callee || nameOf(node.callee) !== name) return [];
+        const callIn = (scope: Scope, place: SourceFile): Call => {
+          const values = constants.evaluateArguments(node.arguments, scope);
+          return { file: place, scope, callee: node.callee, values };
+        };
+        const at = ancestors.findIndex(isFunction);
+        const helper = ancestors[at];
+        const scope = helper ? constants.enter(helper, undefined, { file: file.path }) : { file: file.path };
+        if (needsQueue && !mayBeQueue(node.callee.object, scope)) return [];
+        const direct = callIn(scope, file);
+        const helperName = helper && (nameOf(helper.id ?? helper.key) ?? nameOf(ancestors[at + 1]?.id));
+        if (direct.values.every(isKnown) || !helperName || !followsHelpers) return [direct];
+        const through = listHelperCalls(helperName, file, helper.key ? nameOf(ancestors.find(isClass)) : undefined)
+          // A helper may have the name of the function that it calls.
+          .filter((outer) => outer.callee !== node.callee)
+          .map((outer) => callIn(constants.enter(helper, outer.values, { file: file.path }), outer.file))
+          .filter((call) => countKnown(call) > countKnown(direct));
+        return through.length > 0 ? through : [direct];
+      }),
+    );
   }
 
   const mayBeQueue = (receiver: SyntaxNode | undefined, scope: Scope): boolean =>
@@ -101,9 +99,9 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     return getOrCompute(helperCalls, `${home.path} ${name}`, () => {
       const stem = basename(home.name).replace(JAVASCRIPT, "");
       const mayCall = ({ text }: SourceFile) =>
-        (text.includes(`${name}(`) || text.includes(`${name}<`)) &&
-        (className === undefined || text.includes(className) || text.includes(`/${stem}`));
-      const files = [home, ...sources.filter((file) => file !== home && mayCall(file))];
+        className === undefined || text.includes(className) || text.includes(`/${stem}`);
+      const callers = getOrCompute(callersByName, name, () => selectCallers(sources, name));
+      const files = [home, ...callers.filter((file) => file !== home && mayCall(file))];
       return listCalls(files.slice(0, MAX_HELPER_CALLERS), name, { followsHelpers: false });
     });
   }
@@ -203,6 +201,12 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
     };
   };
   return { workers: workers.map(describeWorker), producers };
+}
+
+/** The files whose text may call a function with this name. */
+function selectCallers(files: readonly SourceFile[], name: string): SourceFile[] {
+  const pattern = new RegExp(String.raw`\b${name.replaceAll("$", "\\$")}\s*[(<]`);
+  return files.filter(({ text }) => pattern.test(text));
 }
 
 /** Reads the options that follow a call's first `required` arguments. */

@@ -1,5 +1,6 @@
 // Parses JavaScript and TypeScript without running it.
 import { createJiti } from "jiti";
+import { tryOr } from "../../core/try-or.ts";
 import { TYPESCRIPT } from "../../simulation/scene/resolve.ts";
 
 /** A node of Babel's syntax tree. Its other fields depend on its type. */
@@ -8,29 +9,44 @@ export type SyntaxNode = { type: string; [field: string]: any };
 
 const jiti = createJiti(import.meta.url, { fsCache: false });
 
-/** A file's syntax tree, with its types and decorators. Undefined if the file has a syntax error. */
-export function parseSource(source: string, filename: string): SyntaxNode | undefined {
-  let program: SyntaxNode | undefined;
-  const takeTree = {
-    pre(file: { ast: { program: SyntaxNode } }) {
-      program = file.ast.program;
-      // Compiling would rewrite the tree. jiti catches this error, and returns it as code.
-      throw new Error("The tree is all that is needed.");
+type Parser = (source: string) => { program: SyntaxNode };
+
+const parsers = new Map<string, Parser>();
+
+/** Takes Babel's parser out of jiti. Going through `transform` for each file would also analyze its scopes. */
+function takeParser(ts: boolean, jsx: boolean): Parser {
+  let parser: Parser;
+  const plugin = {
+    parserOverride(_: string, options: object, parse: (source: string, options: object) => ReturnType<Parser>) {
+      parser = (source) => parse(source, { ...options, attachComment: false });
     },
   };
-  const options = { ts: TYPESCRIPT.test(filename), jsx: filename.endsWith("x"), babel: { plugins: [takeTree] } };
-  jiti.transform({ source, filename, ...options });
-  return program;
+  jiti.transform({ source: "", ts, jsx, babel: { plugins: [plugin] } });
+  return parser!;
 }
 
-/** Yields a node and its descendants, each with its ancestors, the nearest first. */
-export function* walk(
-  node: SyntaxNode,
-  ancestors: readonly SyntaxNode[] = [],
-): Generator<[SyntaxNode, readonly SyntaxNode[]]> {
-  yield [node, ancestors];
-  const above = [node, ...ancestors];
-  for (const child of Object.values(node).flat()) if (typeof child?.type === "string") yield* walk(child, above);
+/** A file's syntax tree, with its types and decorators. Undefined if the file has a syntax error. */
+export function parseSource(source: string, filename: string): SyntaxNode | undefined {
+  const [ts, jsx] = [TYPESCRIPT.test(filename), filename.endsWith("x")];
+  const parse = parsers.getOrInsertComputed(`${ts} ${jsx}`, () => takeParser(ts, jsx));
+  return tryOr(() => parse(source).program, undefined);
+}
+
+/** Lists a node and its descendants, each with its ancestors, the nearest first. */
+export function walk(root: SyntaxNode): [SyntaxNode, readonly SyntaxNode[]][] {
+  const found: [SyntaxNode, readonly SyntaxNode[]][] = [];
+  function visit(node: SyntaxNode, ancestors: readonly SyntaxNode[]): void {
+    found.push([node, ancestors]);
+    let above: SyntaxNode[] | undefined;
+    for (const field of Object.values(node))
+      for (const child of Array.isArray(field) ? field : [field])
+        if (typeof child?.type === "string") {
+          above ??= [node, ...ancestors];
+          visit(child, above);
+        }
+  }
+  visit(root, []);
+  return found;
 }
 
 /** The last name in `name`, `this.name`, `bull.name` or a parameter `name = 1`, or the text of a quoted key. */
