@@ -5,6 +5,7 @@ import { shellLiteral } from "../../core/config/option.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { dependsOn } from "../manifest.ts";
 import type { Package } from "./project.ts";
+import { formatRun } from "./start-command.ts";
 
 const CLIENTS = ["pg", "postgres", "pg-promise", "slonik", "pg-boss", "graphile-worker"];
 const PYTHON_CLIENT = /^(import|from) (psycopg|asyncpg)|postgresql(\+\w+)?:\/\/|backends\.postgresql/m;
@@ -87,8 +88,15 @@ function formatPrismaCommand(schema: string, schemas: readonly string[]): string
   return `npx prisma ${hasMigrations ? "migrate deploy" : "db push"}${flag}`;
 }
 
-function findMigration({ manifest, schemas, sources }: Package): string | undefined {
+/** Whether a script reads an SQL file that the package does not have. It has probably been replaced. */
+const readsMissingFile = (script: string, { folder }: Package): boolean =>
+  !/\bcd /.test(script) &&
+  [...script.matchAll(/(?<=^|[\s"'=<])(?<!> *)\w[\w./-]*\.sql\b/g)].some(([file]) => !existsSync(join(folder, file)));
+
+function findMigration(owner: Package): string | undefined {
+  const { manifest, schemas, sources } = owner;
   const [script] = Object.entries(manifest.scripts)
+    .filter(([, line]) => !readsMissingFile(line, owner))
     .flatMap(([name, line]) =>
       /migrat/i.test(name) && !NOT_APPLYING.test(`${name} ${line.replace(/\S*[/.]\S*/g, "")}`) ? name : [],
     )
@@ -104,6 +112,11 @@ function findMigration({ manifest, schemas, sources }: Package): string | undefi
   if (sources.some(({ name }) => name === "manage.py")) return "python manage.py migrate";
   if (sources.some(({ name, text }) => name.endsWith("env.py") && text.includes("alembic")))
     return "alembic upgrade head";
+  // A module that exports its migration does nothing when it is run.
+  const program = sources.find(
+    ({ name, text, isTest }) => !isTest && /(^|\/)migrate\.[cm]?[jt]s$/.test(name) && !/\bexports?\b/.test(text),
+  );
+  if (program) return formatRun(program, owner);
   const files = schemas.filter((name) => name.endsWith(".sql"));
   const [first] = files;
   const schema = files.find((name) => /(^|\/)(schema|structure|init|db|database)\.sql$/.test(name));

@@ -7,7 +7,7 @@ import { findApiTests } from "./api-tests.ts";
 import { findLocks } from "./locks.ts";
 import { ImportGraph, isInstalled, type Package, readPackages, type Suggestion } from "./project.ts";
 import { findSyncCode } from "./sync.ts";
-import { findMissingVariables } from "./variables.ts";
+import { findMissingVariables, listPlaceholderKeys } from "./variables.ts";
 import { findWorkers, QUEUE_NAMES } from "./workers.ts";
 
 export interface Scan {
@@ -74,8 +74,10 @@ function listPreparations(owner: Package, root: string): string[] {
   if (names === undefined) return install;
   const rest = names.length > MAX_NAMED_VARIABLES ? `, and ${names.length - MAX_NAMED_VARIABLES} more` : "";
   const list = names.slice(0, MAX_NAMED_VARIABLES).join(", ") + rest;
+  const keys = listPlaceholderKeys(owner).join(", ");
+  const placeholders = keys && `\nIt has only a placeholder for ${keys}. Generate a test key, and pass it with --env.`;
   return [
     ...install,
-    `These variables of ${relative(root, template)} are not set: ${list}. harness app takes their values from that file with --env-defaults.`,
+    `These variables of ${relative(root, template)} are not set: ${list}. harness app takes their values from that file with --env-defaults.${placeholders}`,
   ];
 }

@@ -107,10 +107,10 @@ function findSource(named: string, { sources }: Package): SourceFile | undefined
  * The command that runs a source file once, with the runtime, the variables and the `.env` file of the script that
  * watches it.
  */
-function formatRun({ name }: SourceFile, { folder, manifest }: Package, script = ""): string {
+export function formatRun({ name }: SourceFile, { folder, manifest }: Package, script = ""): string {
   const file = shellLiteral(name);
   if (/\bbun\b/.test(script)) return `bun ${file}`;
-  const flags = script.match(/--env-file[= ]\S+|(?:-r|--require|--import) (?!ts-node|tsx)\S+/g) ?? [];
+  const flags = script.match(/--env-file[= ][^\s"']+|(?:-r|--require|--import) (?!ts-node|tsx)[^\s"']+/g) ?? [];
   const isInstalled = (tool: string) => dependsOn(manifest, tool) || existsSync(join(folder, "node_modules", tool));
   const runner = !/\.[cm]?tsx?$/.test(name)
     ? "node"

@@ -26,6 +26,18 @@ export function findMissingVariables(owner: Package): { template: string; names:
   return names.length > 0 ? { template, names } : undefined;
 }
 
+/** A stub accepts any API key, but a program cannot encrypt or sign with a placeholder. */
+const NEEDS_REAL_VALUE = /ENCRYPT.*(KEY|SECRET)|PRIVATE_KEY/;
+const PLACEHOLDER = /^<|^your[_ -]|^(change|replace)[_ -]?(me|this|with)|[_ -]here$/i;
+
+/** The missing keys for which `.env.example` has only a placeholder. */
+export function listPlaceholderKeys(owner: Package): string[] {
+  const missing = findMissingVariables(owner);
+  if (!missing) return [];
+  const values = readVariables(missing.template);
+  return missing.names.filter((name) => NEEDS_REAL_VALUE.test(name) && PLACEHOLDER.test(values[name] ?? ""));
+}
+
 /** The value of `--env-defaults`. Undefined if no variable is missing. */
 export function findEnvDefaults(owner: Package): string | undefined {
   const missing = findMissingVariables(owner);

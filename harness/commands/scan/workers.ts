@@ -1,13 +1,21 @@
 // Suggests the worker test for each queue worker.
 
+import { shellLiteral } from "../../core/config/option.ts";
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
 import { isFullyKnown } from "./constants.ts";
 import { findDatabaseSetup } from "./database.ts";
 import { selectProducerOptions } from "./producer-options.ts";
-import { type ImportGraph, JAVASCRIPT, listImportedFiles, type Package, type Suggestion } from "./project.ts";
+import {
+  type ImportGraph,
+  JAVASCRIPT,
+  listImportedFiles,
+  type Package,
+  type SourceFile,
+  type Suggestion,
+} from "./project.ts";
 import { type QueueWorker, readQueues } from "./queues.ts";
-import { findStartCommand, formatAppCommand } from "./start-command.ts";
+import { findStartCommand, formatAppCommand, type StartCommand } from "./start-command.ts";
 import { findEnvDefaults, listTestSettings } from "./variables.ts";
 
 /**
@@ -33,6 +41,7 @@ export function findWorkers(packages: readonly Package[], graph: ImportGraph): S
   return [
     ...workers.map((worker) => suggestWorkerTest(worker, queues, packages, graph)),
     ...packages.flatMap((owner) => findOtherWorkers(owner, packages, graph)),
+    ...packages.flatMap((owner) => findTaskFolder(owner, packages)),
   ];
 }
 
@@ -169,18 +178,40 @@ function findOtherWorkers(owner: Package, packages: readonly Package[], graph: I
     if (!file) return [];
     const module = file.name.replace(/(\/__init__)?\.py$/, "").replaceAll("/", ".");
     const start = isNode ? findStartCommand(owner, graph, { file, packages }) : { owner, line: startOf(module, owner) };
-    const database = findDatabaseSetup(start.owner, packages);
-    const command = formatRerunCommand("app", {
-      start: "ADD-JOB {id}",
-      postgres: database?.setup,
-      envDefaults: findEnvDefaults(start.owner),
-    });
-    return {
-      title: `A ${name} worker`,
-      file,
-      owner: start.owner,
-      command: formatAppCommand(command, start),
-      notes: ["Replace ADD-JOB with a command that adds one job.", ...(database?.notes ?? [])],
-    };
+    return suggestWithOwnProducer(name, file, start, packages);
   });
+}
+
+/** Matches a script that runs graphile-worker's own command, which loads each task from a file in `tasks/`. */
+const RUNS_TASK_FOLDER = /\bgraphile-worker(?!.*--(schema-only|once|watch))/;
+
+function findTaskFolder(owner: Package, packages: readonly Package[]): Suggestion[] {
+  const { scripts } = owner.manifest;
+  const script = Object.keys(scripts).find((name) => RUNS_TASK_FOLDER.test(scripts[name]!));
+  const file = owner.sources.find(({ name, isTest }) => !isTest && /(^|\/)tasks\/.*\.[cm]?[jt]s$/.test(name));
+  if (script === undefined || !file) return [];
+  const build = file.name.endsWith("ts") && scripts.build !== undefined ? "npm run build" : undefined;
+  const start = { owner, build, line: `npm run ${shellLiteral(script)}` };
+  return [suggestWithOwnProducer("graphile-worker", file, start, packages)];
+}
+
+function suggestWithOwnProducer(
+  library: string,
+  file: SourceFile,
+  start: StartCommand,
+  packages: readonly Package[],
+): Suggestion {
+  const database = findDatabaseSetup(start.owner, packages);
+  const command = formatRerunCommand("app", {
+    start: "ADD-JOB {id}",
+    postgres: database?.setup,
+    envDefaults: findEnvDefaults(start.owner),
+  });
+  return {
+    title: `A ${library} worker`,
+    file,
+    owner: start.owner,
+    command: formatAppCommand(command, start),
+    notes: ["Replace ADD-JOB with a command that adds one job.", ...(database?.notes ?? [])],
+  };
 }

@@ -144,6 +144,8 @@ test.each([
   [{ scripts: { "db:migrate": "x", "migrate:undo": "x" } }, "'npm run db:migrate'"],
   [{ file: "prisma/schema.prisma" }, "'npx prisma db push'"],
   [{ file: "schema.sql", scripts: { migrate: "db-migrate create next" } }, "schema.sql"],
+  [{ file: "db/1.sql", scripts: { migrate: "psql -f db/1.sql" } }, "'npm run migrate'"],
+  [{ file: "scripts/migrate.js", scripts: { migrate: "psql -f db/1.sql" } }, "'node scripts/migrate.js'"],
   [{}, "empty"],
 ])("API tests with %j get --postgres %s", async ({ scripts, file = "notes.txt" }, setup) => {
   const commands = await listCommands({
@@ -258,6 +260,14 @@ test("only the missing variables of .env.example are named", async () => {
   expect(text).not.toContain("FAKE");
 });
 
+test("a placeholder for an encryption key is pointed out, unlike one for an API key", async () => {
+  const cwd = project({
+    "w.mjs": `${BULLMQ} new Worker("q", run);`,
+    ".env.example": "SHOP_API_KEY=your-key\nSHOP_ENCRYPTION_KEY=your-key\nOLD_ENCRYPTION_KEY=00ff",
+  });
+  expect(formatScan(await scanProject(cwd), cwd)).toContain("only a placeholder for SHOP_ENCRYPTION_KEY. Generate");
+});
+
 test("a scan writes nothing, runs no script and reaches no server", async () => {
   const server = await usersServer();
   const cwd = project({
@@ -325,6 +335,26 @@ test.each([
     "pg-boss's fetch",
     { "package.json": manifest(["pg-boss"], { start: "node poll.js" }), "poll.js": 'await boss.fetch("mail");' },
     "app --start 'ADD-JOB {id}' --postgres empty -- npm start",
+  ],
+  [
+    "graphile-worker's folder of tasks",
+    {
+      "package.json": manifest(["graphile-worker"], {
+        build: "tsc",
+        schema: "graphile-worker --schema-only",
+        jobs: "cd dist && graphile-worker",
+      }),
+      "src/tasks/send.ts": "export default send;",
+    },
+    "npm run build && app --start 'ADD-JOB {id}' --postgres empty -- npm run jobs",
+  ],
+  [
+    "a watcher's quoted command",
+    {
+      "package.json": manifest(["bullmq"], { dev: 'nodemon -x "node -r dotenv/config" main.js' }),
+      "main.js": `${BULLMQ} new Worker("mail", send);`,
+    },
+    "app --bullmq mail -- node -r dotenv/config main.js",
   ],
   [
     "Celery's queues",
