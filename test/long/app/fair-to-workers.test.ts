@@ -33,12 +33,13 @@ test.each([
   expect(seeded.exitCode, seeded.text).toBe(0);
 });
 
-test("a job that finds no row inside its lock gets a draft of the seed", async () => {
+test.each([
+  ["inside its lock", "lock"],
+  ["in any of its retries", "throw"],
+])("a job that finds no row %s gets a draft of the seed", async (_, mode) => {
+  const retries = ["--job-options", '{"attempts":6,"backoff":500}'];
   const options = ["--bullmq", "mail", "--data", '{"id":"{uuid}"}', "--postgres", "invoices.sql"];
-  const { exitCode, text } = await runWorkerTest(
-    [...options, "--background-within", "500ms"],
-    "node invoices.mjs lock",
-  );
+  const { exitCode, text } = await runWorkerTest([...options, ...retries], `node invoices.mjs ${mode}`);
   expect(exitCode, text).toBe(2);
   expect(text).toMatch(/This query of the job found no row: SELECT \* FROM invoices .* INSERT INTO invoices/);
 });

@@ -96,15 +96,36 @@ async function draftInserts(
   return [...inserts, `INSERT INTO ${table} (${names}) OVERRIDING SYSTEM VALUE ${rows} ON CONFLICT DO NOTHING;`];
 }
 
+/** The values that a statement's WHERE clause asks for, by column. */
+function readConditions({ sql = "", listValues }: ProxiedCommand): Map<string, string | undefined> {
+  const parameters = listValues();
+  return new Map(
+    [...sql.slice(sql.search(/\bwhere\b/i)).matchAll(CONDITION)].map(([, column, number, text, digits]) => [
+      column!,
+      parameters[Number(number) - 1] ?? text ?? digits,
+    ]),
+  );
+}
+
+const asksForJobId = (query: ProxiedCommand): boolean =>
+  [...readConditions(query)].some(
+    ([column, value]) =>
+      value === makeJobUuid(REDELIVERED_ID) || (value === String(REDELIVERED_ID) && /id$/i.test(column)),
+  );
+
 /**
  * The job's last own statement that found no row, or that needed a UUID to look for one. Earlier ones may only have
  * checked that the job is not done yet.
  */
 function findEmptyQuery({ traffic }: Deployment): ProxiedCommand | undefined {
   const { commands, entries } = traffic.log;
-  return commands.findLast(({ sql = "", kind, entries: [sent] }) => {
+  return commands.findLast((query) => {
+    const { sql = "", kind } = query;
+    const [sent] = query.entries;
     const table = TABLE.exec(sql)?.[1]?.replaceAll('"', "");
-    if (!sent || !table || hasRole("owns", table) || traffic.isBackgroundKind(kind)) return false;
+    if (!sent || !table || hasRole("owns", table)) return false;
+    // A query that the job's retries repeat on several workers looks like a poll.
+    if (traffic.isBackgroundKind(kind) && !asksForJobId(query)) return false;
     const reply = entries.slice(entries.indexOf(sent)).find((one) => one.kind === "reply" && one.text === sent.text);
     if (NOT_UUID.test(reply?.reply ?? "")) return true;
     return /^select/i.test(sql.trim())
@@ -120,26 +141,21 @@ function adviseOnUuid({ options: { plan }, traffic }: Deployment, error: string)
 }
 
 /**
- * Undefined unless a query of the job's last run found nothing, or needed a UUID. A user who lacks both the UUID and the
- * row is told of both, which saves a run.
+ * Undefined unless a query of the job's last run found nothing, or needed a UUID. A user who lacks both the UUID and
+ * the row is told of both, which saves a run.
  * @param error the error with which the job has failed
  */
 export async function explainMissingRows(deployment: Deployment, error = ""): Promise<string | undefined> {
   const [query, useUuid] = [findEmptyQuery(deployment), adviseOnUuid(deployment, error)];
   if (!query) return useUuid;
-  const [sql, parameters] = [query.sql!, query.listValues()];
-  const conditions = new Map(
-    [...sql.slice(sql.search(/\bwhere\b/i)).matchAll(CONDITION)].map(([, column, number, text, digits]) => [
-      column!,
-      parameters[Number(number) - 1] ?? text ?? digits,
-    ]),
-  );
+  const [sql, conditions] = [query.sql!, readConditions(query)];
   const give = (column: Column) => {
     const seen = conditions.get(column.name);
     return seen === undefined ? undefined : generalize(seen, column);
   };
   const drafts = await deployment.data.inEachDatabase((database) => draftInserts(database, TABLE.exec(sql)![1]!, give));
-  const found = `${useUuid ? `${useUuid}\n` : ""}This query of the job found no row:\n  ${redactAndTruncate(query.entries[0]!.text, MAX_QUERY_LENGTH)}`;
+  const found = `This query of the job found no row:\n  ${redactAndTruncate(query.entries[0]!.text, MAX_QUERY_LENGTH)}`;
   const inserts = [...new Set(drafts.flat())].map((line) => `\n  ${redactSecrets(line)}`).join("");
-  return `${found}\nIf the job needs that row, save ${inserts ? "this draft" : "its INSERT"} as seed.sql, and add a second option --postgres seed.sql.${inserts}`;
+  const seed = `If the job needs that row, save ${inserts ? "this draft" : "its INSERT"} as seed.sql, and add a second option --postgres seed.sql.${inserts}`;
+  return [useUuid, found, seed].filter(Boolean).join("\n");
 }
