@@ -76,6 +76,7 @@ export function readQueues(packages: readonly Package[]): { workers: QueueWorker
         const direct = callIn(scope, file);
         const helperName = helper && (nameOf(helper.id ?? helper.key) ?? nameOf(ancestors[at + 1]?.id));
         if (direct.values.every(isKnown) || !helperName || !followsHelpers) return [direct];
+        if (helper.params.length === 0) return [direct];
         const through = listHelperCalls(helperName, file, helper.key ? nameOf(ancestors.find(isClass)) : undefined)
           // A helper may have the name of the function that it calls.
           .filter((outer) => outer.callee !== node.callee)

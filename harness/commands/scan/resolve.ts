@@ -6,8 +6,8 @@ import { isBuiltin } from "node:module";
 import { dirname, join } from "node:path";
 import { tryOr } from "../../core/try-or.ts";
 import { resolveProjectFile } from "../../lock/call/imports.ts";
-import { listMappedTargets } from "../../simulation/scene/tsconfig.ts";
-import { IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+import { listAliasTargets, listMappedTargets } from "../../simulation/scene/tsconfig.ts";
+import { findPackageFolder, IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 import { dependsOn, readManifest } from "../manifest.ts";
 
 const EXTENSIONS = [".ts", ".tsx", ".js", ".jsx", ".mts", ".mjs", ".cts", ".cjs"];
@@ -33,6 +33,14 @@ const findOwnFolder = (folder: string): string =>
     folder === dirname(folder) || isFile(join(folder, "package.json")) ? folder : findOwnFolder(dirname(folder)),
   );
 
+/** False for a package that is not installed. Yarn's Plug'n'Play installs packages without their folders. */
+const mayResolve = (specifier: string, from: string, folder: string): boolean =>
+  /^[#/]/.test(specifier) ||
+  "pnp" in process.versions ||
+  findPackageFolder(specifier, from) !== undefined ||
+  packageNameOf(specifier) === readManifest(folder).name ||
+  listAliasTargets(specifier, from).some(findFile);
+
 /** Resolves an import to a file of the project. Undefined for Node's built-in modules and installed packages. */
 export function resolveImport(specifier: string, from: string): string | undefined {
   if (specifier.startsWith(".")) return findFile(join(dirname(from), specifier));
@@ -43,7 +51,7 @@ export function resolveImport(specifier: string, from: string): string | undefin
     const own = mapped.find((file) => file !== undefined && !IN_PACKAGE.test(file));
     const name = `${folder} ${packageNameOf(specifier)}`;
     if (own !== undefined || outsideNames.has(name)) return own;
-    const file = resolveProjectFile({ specifier, from });
+    const file = mayResolve(specifier, from, folder) ? resolveProjectFile({ specifier, from }) : undefined;
     if (file === undefined && dependsOn(readManifest(folder), packageNameOf(specifier))) outsideNames.add(name);
     return file;
   });

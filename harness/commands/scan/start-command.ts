@@ -99,7 +99,7 @@ function findSource(named: string, { sources }: Package): SourceFile | undefined
   const stems = [stem, ...["src/", ""].map((folder) => stem.replace(OUTPUT_FOLDER, folder))];
   return stems
     .flatMap((one) => [one, `${one}/index`])
-    .map((one) => sources.find(({ name }) => JAVASCRIPT.test(name) && name.replace(JAVASCRIPT, "") === one))
+    .map((one) => sources.find(({ name }) => name.startsWith(one) && JAVASCRIPT.exec(name)?.index === one.length))
     .find(Boolean);
 }
 
