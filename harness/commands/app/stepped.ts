@@ -108,6 +108,7 @@ async function injectFaults(
     const { crashSteps, leftOut } = await killAtEachStep(prepared, showFault, {
       save: (steps) => Object.assign(seen, { crashSteps: { steps, isPartial: true, sampledCommands: [] } }),
       saveConfirmed: (steps) => steps.some(isCrashFailure) && noteOutcome("worker-kill", steps),
+      continues,
     });
     seen.crashSteps = crashSteps;
     seen.leftOut.push(...leftOut);
@@ -127,12 +128,12 @@ async function injectFaults(
     const { when } = getSituation(fault);
     if ((seen.job && lacksCallFor(fault, seen.job)) || !continues()) continue;
     show(when);
-    const suspected = new Set<string>();
-    prepared.job.testbed.onSuspicion = (after, isSuspected) => {
-      if (isSuspected) suspected.add(after);
-      else suspected.delete(after);
-      seen.suspicion = suspected.size > 0 ? `${formatJobTitle("lost", when)}, after ${[...suspected][0]}.` : undefined;
-      if (isSuspected && !seen.outcomes[fault]) announce(`Suspected: ${formatJobTitle("lost", when)}. Confirming it.`);
+    const titles = new Map<string, string>();
+    prepared.job.testbed.onSuspicion = (after, harm) => {
+      if (harm) titles.set(after, formatJobTitle(harm, when));
+      else titles.delete(after);
+      [seen.suspicion] = [...titles].map(([step, title]) => `${title}, after ${step}.`);
+      if (harm && !seen.outcomes[fault]) announce(`Suspected: ${titles.get(after)}. Confirming it.`);
       saveProgress();
     };
     noteOutcome(

@@ -10,6 +10,7 @@ import { listAssumedRetries } from "../../service/queues/job-options.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { type Difference, listAssumedHosts } from "./compare-effects.ts";
 import { ControlRuns } from "./controls.ts";
+import type { SuspectedHarm } from "./crash-testbed.ts";
 import { isCompleted, omitsFollowUp, readEnding } from "./job-state.ts";
 import { listAllEffects, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
@@ -53,12 +54,12 @@ export class CrashPointTester {
   /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
   async test(state: CrashState, onSweeperWait: (activity: string) => void): Promise<CrashStep[]> {
     const { recoverer, controls, judge } = this;
-    const suspect = (isSuspected: boolean) => this.job.testbed.onSuspicion?.(state.command, isSuspected);
+    const suspect = (harm: SuspectedHarm | undefined) => this.job.testbed.onSuspicion?.(state.command, harm);
     const options = {
       earlier: this.recoveries.get(state),
       acknowledgement: controls.acknowledgement,
       onSweeperWait,
-      onSuspectedLoss: () => suspect(this.plan.guarantee !== "at-most-once"),
+      onSuspectedLoss: () => suspect(this.plan.guarantee === "at-most-once" ? undefined : "lost"),
     };
     const recover = async (more: { fastAttempt?: Recovery } = {}): Promise<Recovery> => {
       const attempt = await recoverer.recover(state, { ...options, ...more });
@@ -79,7 +80,8 @@ export class CrashPointTester {
     if (hasHarm && recovery.periods.some(({ isFast }) => isFast)) recovery = await recover({ fastAttempt: recovery });
     this.recoveries.set(state, recovery);
     const rows = this.buildRows(state, recovery);
-    suspect(rows.some((row) => isCrashFailure(row) && /^(lost|half-done)$/.test(row.outcome)));
+    const failures = rows.filter(isCrashFailure).map(({ outcome }) => outcome);
+    suspect((["lost", "half-done"] as const).find((harm) => failures.includes(harm)));
     const { checkFailure } = recovery;
     if (
       checkFailure &&

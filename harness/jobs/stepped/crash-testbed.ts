@@ -29,6 +29,9 @@ import { UntestableJob } from "./source/first-run.ts";
 import type { JobSummary } from "./source/source.ts";
 import { JobTimeline, PROVIDER } from "./timeline.ts";
 
+/** The harms that take long to confirm, because the work may only be late. */
+export type SuspectedHarm = "lost" | "half-done";
+
 const DISCONNECT_TIMEOUT_MS = 2_000;
 /**
  * The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would
@@ -84,7 +87,7 @@ export class CrashTestbed {
   /** Decides what a stub does with an outside call. */
   onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
   /** Told whether the job seems to be lost after a step, before that is confirmed. */
-  onSuspicion: ((after: string, isSuspected: boolean) => void) | undefined;
+  onSuspicion: ((after: string, harm: SuspectedHarm | undefined) => void) | undefined;
   /** The calls since the last provider fault began that the job does not make without a fault. */
   readonly unusualCalls = new Set<string>();
   private readonly database: Database | undefined;

@@ -24,6 +24,8 @@ interface StepListeners {
   save?: SaveSteps;
   /** Receives only the steps whose outcome is final, whenever there is a new one. */
   saveConfirmed?: SaveSteps;
+  /** Asked once a failure is confirmed. False ends the test there, as `--bail` does. */
+  continues?(): boolean;
 }
 
 const OTHER_CRASHES = [
@@ -66,11 +68,12 @@ export async function killAtEachStep(
   const { testbed, recording } = job;
   const tester = new CrashPointTester(job, judge);
   await tester.controls.anticipateDates();
-  const steps = await testSteps(job, tester, show, listeners);
+  const { steps, isComplete } = await testSteps(job, tester, show, listeners);
   listeners.save?.(steps);
 
   const { library, sampledCommands } = recording;
   const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
+  if (!isComplete) leftOut.push("worker-kill at the later steps (--bail)");
   const otherCrashes: ExtraCrashOutcome[] = [];
   const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
   async function testOtherCrash({ name, stage }: (typeof OTHER_CRASHES)[number]): Promise<CrashStep[] | Obstacle> {
@@ -130,8 +133,8 @@ async function testSteps(
   job: TimedJob,
   tester: CrashPointTester,
   show: ShowActivity,
-  { save, saveConfirmed }: StepListeners,
-): Promise<CrashStep[]> {
+  { save, saveConfirmed, continues }: StepListeners,
+): Promise<{ steps: CrashStep[]; isComplete: boolean }> {
   const { testbed, recording } = job;
   const { states, library } = recording;
 
@@ -202,7 +205,9 @@ async function testSteps(
     save?.(results.flat());
     // A step is confirmed after its successor, which tells whether a loss is a gap inside the queue library.
     if (index > 0) await confirm(index - 1);
+    const steps = listUpTo(index);
+    if (steps.some(isCrashFailure) && continues?.() === false) return { steps, isComplete: false };
   }
   await confirm(states.length - 1);
-  return listUpTo(states.length);
+  return { steps: listUpTo(states.length), isComplete: true };
 }

@@ -11,7 +11,8 @@ test.each(["worker-terminate", "redeliver"])("a stored duration that %s prolongs
 });
 
 test("a counter of attempts is named in the title, with the option that ignores it", async () => {
-  const { text } = await runSideEffects("countsAttempts", "worker-kill", "--bail");
+  const { result, text } = await runSideEffects("countsAttempts", "worker-kill", "--bail");
+  expect(result.leftOut).toContain("worker-kill at the later steps (--bail)");
   expect(text).toContain("A job repeats its write to Redis job:*.attempts if its worker crashes");
   expect(text).toContain('ignore: ["Redis job:*.attempts"]');
   expect(text).toMatch(/> \d+ \| countsAttempts/);
