@@ -96,14 +96,12 @@ async function runJobDeliveryTest(
   // Just send the request if it enqueues no job. That happens when a stored failure is replayed after the user's code
   // has changed.
   if (!jobs) return await player.readOutcome([await action.start()]);
-  const { answer, redelivery } =
-    mode === "overtaken"
-      ? { answer: await jobs.overtake(action), redelivery: undefined }
-      : await jobs.redeliver(action, mode);
+  const { answer, ...ofRedelivery } =
+    mode === "overtaken" ? { answer: await jobs.overtake(action) } : await jobs.redeliver(action, mode);
   await stubs.callBackAfter(() =>
     mode === "overtaken" ? testbed.awaitRecovery(action.backgroundMs) : testbed.waitBeforeReading(action.backgroundMs),
   );
-  return { ...(await player.readOutcome([answer])), redelivery };
+  return { ...(await player.readOutcome([answer])), ...ofRedelivery };
 }
 
 async function sendWithRetries(player: ScenarioExecutor, action: string): Promise<Answer[]> {

@@ -59,7 +59,7 @@ export function explainViolation(
   { additions = {}, job = "the job" }: FailureMessageContext = {},
 ): string[] {
   const { grade, nearest } = ruling;
-  const subject = describeTestedSituation(trial, job);
+  const subject = describeTestedSituation(trial, seen, job);
   if (grade === "blocked") {
     const { answer, waitedMs } = seen.probe!;
     return [
@@ -141,12 +141,13 @@ function describeSuccessWithoutRows(
 
 function describeTestedSituation(
   { scenario, mode, actions: [first, second], failingHost }: ScenarioTrial,
+  { finalError }: Outcome,
   job: string,
 ): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "claimed-together") return `Two workers claimed ${job} at the same time, and`;
   if (mode === "redelivered-and-killed")
-    return `One worker skipped ${job}, and the worker that was running it died. As a result, the job`;
+    return `One worker ${finalError === undefined ? "skipped" : "failed"} ${job}, and the worker that was running it died. As a result, the job`;
   if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
   if (mode === "consecutive-jobs") return "After the first job, a different job";
   if (mode.startsWith("overlapping")) return "When two different jobs overlapped, they";
@@ -247,11 +248,18 @@ function describeChanges(changes: readonly RowChange[]): string {
     if (source === "calls") return `sent ${table} with ${is} instead of ${should}`;
     return `left ${table}.${columns[0]} at ${is} instead of ${should}`;
   }
-  const alike = changes.filter((change) => !change.expected).length;
-  if (source === "calls")
-    return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `omitted ${table}`;
+  const unpaired = changes.flatMap((change) => (change.expected ? [] : change.row));
+  if (source === "calls") return isExtra ? describeExtraCalls(unpaired) : `omitted ${table}`;
   if (isRepeat) return `stored the same row twice in ${table}`;
-  return `left ${formatCountWithNoun(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
+  return `left ${formatCountWithNoun(unpaired.length, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
+}
+
+/** Only a call with the content of an expected one is a repeat. An effect without a host has no content to compare. */
+function describeExtraCalls(calls: readonly RowDiff[]): string {
+  const { table } = calls[0]!;
+  const repeats = calls.filter(({ isRepeat, host }) => isRepeat || host === undefined).length;
+  if (repeats > 0) return `sent ${table} ${COUNT_WORDS[repeats] ?? `${repeats} times`} too often`;
+  return `sent an extra ${table}${calls.length > 1 ? ` ${COUNT_WORDS[calls.length] ?? `${calls.length} times`}` : ""}`;
 }
 
 export function describeDifferences(differences: readonly RowDiff[]): string[] {

@@ -75,7 +75,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
       ? explainDuplicateJob(profiler, judged, ruling)
       : undefined;
   const ofJob = duplicate
-    ? `${duplicate.cause} ${duplicate.fix}`
+    ? [duplicate.cause, duplicate.fix].filter(Boolean).join(" ")
     : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;
   const job = formatJobLabel(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));

@@ -1,5 +1,6 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { isReadOnly } from "../../redis/commands.ts";
 import { isFileTable } from "../../service/data/job-files.ts";
 import { toKeyTableName } from "../../service/data/outcome.ts";
@@ -16,13 +17,15 @@ import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { findPackageOfFile } from "../../traffic/places/places.ts";
 import { type RecordedTimelineEntry, setsColumn, withLuaScriptTitles } from "../../traffic/timeline.ts";
+import type { RowDiff } from "../judge/compare.ts";
 import { findChangedKeys, listChangedFields } from "../judge/harm.ts";
-import type { RunVerdict } from "../judge/judge.ts";
+import { isDuplicateExternalCall, type RunVerdict } from "../judge/judge.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { ActionProfile, Profiler } from "./profiler.ts";
 
 const MAX_ADVISED_PROVIDERS = 2;
+const MAX_ERROR_LENGTH = 200;
 export const NEVER_PAUSED_HINT = `If your processes never pause for that long, add --skip-faults ${LONG_PAUSE}.`;
 
 const WRITE_FILE_ONCE =
@@ -36,17 +39,25 @@ const CLAIM_RACE = {
 
 const isRead = (verb: string): boolean => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
 
-const listWrongCalls = ({ nearest }: RunVerdict): string[] =>
-  nearest.data.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
+interface Explanation {
+  cause: string;
+  /** Absent if nothing was seen that a known fix repairs. */
+  fix?: string | undefined;
+}
+
+const listCalls = (differences: readonly RowDiff[]): string[] =>
+  differences.flatMap(({ source, host, table }) => (source === "calls" && host !== undefined ? table : []));
 
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
-function suggestIdempotencyFix(ruling: RunVerdict, { steps, commands }: ActionProfile): string {
+function suggestIdempotencyFix(ruling: RunVerdict, { steps, commands }: ActionProfile): string | undefined {
   const usesPostgres = commands.some(({ sql }) => sql !== undefined);
-  const calls = listWrongCalls(ruling);
+  const calls = listCalls(ruling.nearest.data.filter(isDuplicateExternalCall));
   if (calls.length > 0)
     return [...new Set(calls.map((call) => adviseOnRepeat(call, usesPostgres)))]
       .slice(0, MAX_ADVISED_PROVIDERS)
       .join(" ");
+  // A call with other content is no repeat, so an idempotency key would not prevent it.
+  if (listCalls(ruling.nearest.data).length > 0) return undefined;
   if (ruling.nearest.data.some(({ source }) => source === "calls")) return adviseOnRepeat(undefined, usesPostgres);
   if (ruling.nearest.data.some(({ table }) => isFileTable(table))) return WRITE_FILE_ONCE;
   const ofFollowUp = adviseOnFollowUp(ruling.nearest.data.map(({ table }) => table));
@@ -57,24 +68,16 @@ function suggestIdempotencyFix(ruling: RunVerdict, { steps, commands }: ActionPr
     : 'Check a "done" marker, do the work and set the marker in one Lua script.';
 }
 
-export function explainDuplicateJob(
-  profiler: Profiler,
-  judged: JudgedRun,
-  ruling: RunVerdict,
-): { cause: string; fix: string } {
+export function explainDuplicateJob(profiler: Profiler, judged: JudgedRun, ruling: RunVerdict): Explanation {
   if (judged.run.outcome?.reusedKeys?.length)
     return { cause: "The provider rejects such a call, so the job cannot finish.", fix: REUSED_KEY_FIX };
   if (judged.schedule.trial.mode === "claimed-together") return CLAIM_RACE;
   const { cause, fix } = findCause(profiler, judged, ruling);
-  const repeated = ruling.nearest.data.some(({ isExtra }) => isExtra) ? listWrongCalls(ruling) : [];
+  const repeated = ruling.nearest.data.some(({ isExtra }) => isExtra) ? listCalls(ruling.nearest.data) : [];
   return { cause: [...suggestReadOnly(repeated).map((line) => `${line}\n`), cause].join(""), fix };
 }
 
-function findCause(
-  profiler: Profiler,
-  { schedule, run }: JudgedRun,
-  ruling: RunVerdict,
-): { cause: string; fix: string } {
+function findCause(profiler: Profiler, { schedule, run }: JudgedRun, ruling: RunVerdict): Explanation {
   const { mode, actions } = schedule.trial;
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
@@ -88,6 +91,13 @@ function findCause(
   // A job that reads something right after taking its lock may already check whether it is done.
   const afterLock = lock && steps.slice(lock.takenAt + 1).find(({ at }) => !/^BEGIN/i.test(at.command));
   const mayCheck = afterLock && isRead(afterLock.at.command.split(" ", 1)[0]!);
+  const { finalError } = run.outcome!;
+  if (finalError !== undefined) {
+    const error = redactAndTruncate(finalError.replace(/\s+/g, " "), MAX_ERROR_LENGTH);
+    return {
+      cause: `The queue marked the job as failed, with no attempts left, after the second worker threw: ${error}`,
+    };
+  }
   if (mode === "redelivered-and-killed") {
     const releasesLock = lock !== undefined && lock.releasedAt < steps.length;
     return {

@@ -73,6 +73,8 @@ export interface Outcome {
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */
   redelivery?: RedeliveryResult | undefined;
+  /** The error with which the second worker failed a redelivered job, if its queue allows no further attempt. */
+  finalError?: string | undefined;
   /** Whether two workers asked for the job at the same time. Undefined in runs that do not test this. */
   wasClaimContested?: boolean | undefined;
   /**

@@ -2,9 +2,11 @@
 // timeouts.
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { listKeyCopies } from "../../redis/key-copies.ts";
 import { measureSlowdown } from "../clock.ts";
 import type { ExtraWorkSources } from "../data/extra-work.ts";
-import type { Answer, DequeuedJob, RedeliveryResult } from "../data/outcome.ts";
+import type { Answer, DequeuedJob, Outcome } from "../data/outcome.ts";
+import { findFinalError, listBullQueues } from "../queues/bull-keys.ts";
 import { isQueueCommand } from "../queues/job-commands.ts";
 import { JobCompletionDetector } from "../queues/job-completion.ts";
 import { isOpen, readKnownJobs } from "../queues/known-jobs.ts";
@@ -355,7 +357,7 @@ export class JobDeliveryController implements JobDelivery {
       const isDue = job && (pause || mode === "redelivered-afterwards" || mode === "redelivered-late");
       this.parts.traffic.endFaults();
       if (!isDue) pause?.release();
-      result = { answer, redelivery: isDue ? await this.deliverAgain(job, action, mode, pause) : undefined };
+      result = { answer, ...(isDue && (await this.deliverAgain(job, action, mode, pause))) };
     });
     return result;
   }
@@ -365,14 +367,14 @@ export class JobDeliveryController implements JobDelivery {
     action: TimedAction,
     mode: Mode,
     pause: PausedCommandHandle | undefined,
-  ): Promise<RedeliveryResult> {
+  ): Promise<Pick<Outcome, "redelivery" | "finalError">> {
     const { testbed } = this;
     const { traffic, processes } = this.parts;
     const { commands } = traffic.log;
     const expires = mode === "redelivered-late" || pause?.fault.name === LONG_PAUSE;
     if (expires && !(await testbed.expireLeases(pause, action.job))) {
       pause?.release();
-      return "needless";
+      return { redelivery: "needless" };
     }
     // Keep the first worker's locks from expiring while it is paused, because this test is about command order and not
     // lock expiry.
@@ -410,15 +412,25 @@ export class JobDeliveryController implements JobDelivery {
     await thaw();
     this.expectedFinalCommands = 2;
     // A second worker that still waits for the lock has not skipped the job, and may outwait this run.
-    if (mode === "redelivered-and-killed" && hasEnded) {
+    const isKilled = mode === "redelivered-and-killed" && hasEnded;
+    const finalError = isKilled ? await this.findFinalError(action.job!, testbed.duringPause) : undefined;
+    if (isKilled) {
       traffic.addTimelineEntry(pause!.sender, "life", "is killed and restarted");
       pause!.kill();
     } else pause?.release();
     await secondRun;
     if (!hasEnded) await this.awaitLockRetries();
-    if (!isTaken) return requeued ? "not taken" : "locked";
-    if (!hasEnded) return "waited";
-    return isFollowUpPaused ? "follow-up paused" : "ended";
+    if (!isTaken) return { redelivery: requeued ? "not taken" : "locked" };
+    if (!hasEnded) return { redelivery: "waited" };
+    return { redelivery: isFollowUpPaused ? "follow-up paused" : "ended", finalError };
+  }
+
+  /** Bull and BullMQ fail a job for good with the same script that completes one, so only its arguments tell. */
+  private async findFinalError({ sources }: DequeuedJob, sent: readonly ProxiedCommand[]): Promise<string | undefined> {
+    const queues = listBullQueues(await listKeyCopies(this.parts.data.redis));
+    const queue = queues.find(({ keyStart }) => sources.some((name) => name.startsWith(keyStart)));
+    const commands = sent.map(({ words = [] }) => words);
+    return queue && findFinalError(queue, commands);
   }
 
   async awaitLockRetries(): Promise<void> {

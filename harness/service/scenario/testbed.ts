@@ -1,4 +1,4 @@
-import type { Answer, Catalog, DequeuedJob, JobOverlap, Outcome, RedeliveryResult, Tables } from "../data/outcome.ts";
+import type { Answer, Catalog, DequeuedJob, JobOverlap, Outcome, Tables } from "../data/outcome.ts";
 import type { SendRequest } from "./client.ts";
 import type { Mode } from "./trial.ts";
 
@@ -132,7 +132,7 @@ export interface JobDelivery {
    * Delivers the job to one worker, and then to another: while the first is paused at a command, or after it has
    * finished.
    */
-  redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer; redelivery: RedeliveryResult | undefined }>;
+  redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer } & Pick<Outcome, "redelivery" | "finalError">>;
   /**
    * Races a request with its own job: pauses the request at a database command, and lets a worker run the job that it
    * has already enqueued.

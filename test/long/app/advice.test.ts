@@ -49,6 +49,21 @@ const runAdvised = (worker: string, faults: string) =>
     `node advised.mjs ${worker}`,
   );
 
+test("a second worker that throws is not said to have skipped the job", async ({ expect }) => {
+  const options = ["--bullmq", "mail", "--job-options", '{"removeOnFail":true}', "--only-faults", "redeliver"];
+  const { text } = await runWorkerTest([...options, "--bail"], "node advised.mjs secondDelivery throws");
+  expect(text).toContain("1) One worker failed the job, and the worker that was running it died");
+  expect(text).toContain("no attempts left, after the second worker threw: The job has already started.");
+  expect(text).not.toMatch(/skipped the job|Fix:/);
+});
+
+test("an extra call with another body gets no advice on idempotency keys", async ({ expect }) => {
+  const options = ["--bullmq", "mail", "--only-faults", "redeliver", "--bail"];
+  const { text } = await runWorkerTest(options, "node advised.mjs secondDelivery reports");
+  expect(text).toContain("1) Redelivered after it finished, the job sent an extra POST status.example/jobs");
+  expect(text).not.toContain("Fix:");
+});
+
 test("a skipped follow-up job is one defect, at the write that made the retry skip it", async ({ expect }) => {
   const { stdout, text } = await runAdvised("followUp broken", "redeliver,worker-kill");
   expect(stdout.match(/^\d+\) /gm), text).toEqual(["1) "]);

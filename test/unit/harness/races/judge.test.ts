@@ -193,6 +193,14 @@ test("an extra external call counts as a repeat only if it has the same body, an
   );
 });
 
+test("a call with another body is called extra, and not a repeat", () => {
+  const charges = (...amounts) => outcome({ pay: amounts.map((body) => ({ body })) }, CALLS);
+  const title = (...amounts) => explain(charges(...amounts), charges(100), "redelivered")[0];
+  expect(title(100, 200)).toMatch(/ sent an extra pay\.$/);
+  expect(title(100, 200, 300)).toMatch(/ sent an extra pay twice\.$/);
+  expect(title(100, 200, 100)).toMatch(/ sent pay once too often\.$/);
+});
+
 test("a follow-up request after a test counts as blocked only if it is rejected although every sequential run accepts it", () => {
   const probed = (status) => ({ ...outcome({}), probe: { answer: answer("a", status), waitedMs: 0 } });
   const grade = (status, ...references) => rule(probed(status), references.map(probed)).grade;
