@@ -48,7 +48,8 @@ export function readEnvDefaults(
     .filter(([name]) => given[name] === undefined)
     .map(([name, text]): [string, string] => {
       if (KEPT_EMPTY.test(name)) return [name, ""];
-      if (text === "") return [name, findTestValue(name)];
+      // In production mode, many programs refuse the run's local servers and test values.
+      if (text === "" || (name === "NODE_ENV" && text === "production")) return [name, findTestValue(name)];
       return [name, isSingleQuoted(name, contents) ? escapeReferences(text) : escapeUndefinedNames(text, isDefined)];
     });
   const scope = { ...given, ...Object.fromEntries(missing) };

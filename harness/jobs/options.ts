@@ -66,7 +66,8 @@ export const appOptions = {
     group: PROGRAM_HELP_GROUP,
     type: stringParser("FILE"),
     examples: [".env.example"],
-    summary: "Take unset variables from this file, also for --postgres. Empty addresses and secrets get test values",
+    summary:
+      "Take unset variables from this file, also for --postgres. Empty addresses and secrets get test values, and NODE_ENV=production becomes development",
   }),
   postgres: stepsOption({
     group: PROGRAM_HELP_GROUP,

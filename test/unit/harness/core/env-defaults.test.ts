@@ -40,3 +40,8 @@ test("a missing file is a usage error", () => {
 test("a stage's file counts if it is the one named", () => {
   expect(readEnvDefaults(".env.test", project({ ".env.test": "A=1" }), {})).toEqual({ A: "1" });
 });
+
+test("a template does not put the program into production mode", () => {
+  expect(read(["NODE_ENV=production", "STAGE=production"])).toEqual({ NODE_ENV: "development", STAGE: "production" });
+  expect(read(["NODE_ENV=test"])).toEqual({ NODE_ENV: "test" });
+});
