@@ -5,6 +5,9 @@ import { violationIncidentSchema } from "./incident.ts";
 /** The name of the untested property that lists the facts on which a pass would depend. */
 export const ASSUMPTIONS_PROPERTY = "assumptions";
 
+/** The name of the untested property that lists the operations which the sandbox has blocked. */
+export const REFUSALS_PROPERTY = "what the sandbox refused";
+
 const named = {
   /** The property's name, such as `mutual exclusion`. */
   name: z.string(),

@@ -8,7 +8,7 @@ import {
   listCrashes,
 } from "../../harness/results/app-schema.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
-import { ASSUMPTIONS_PROPERTY } from "../../harness/verdict/property.ts";
+import { ASSUMPTIONS_PROPERTY, REFUSALS_PROPERTY } from "../../harness/verdict/property.ts";
 import { nameOfTrial } from "../defects/app.ts";
 import { type ReportBlock, type ReportDocument, repeatColumn, type TableCell } from "../document.ts";
 import {
@@ -197,8 +197,13 @@ function overTime({ series, seriesStepMs, jobs, faults }: AppResult): Markup {
 /** Open assumptions are stored as an untested property, but they need the user's answer, not another test. */
 function unknownHeadline(properties: AppResult["properties"] = []): string {
   const checks = properties.filter(({ name }) => name !== ASSUMPTIONS_PROPERTY);
-  const untested = listPropertyNamesInState("not tested", checks);
-  if (untested !== "") return `Not tested: ${untested}.`;
+  const others = checks.filter(({ name }) => name !== REFUSALS_PROPERTY);
+  const untested = listPropertyNamesInState("not tested", others);
+  const sentences = [
+    ...(untested === "" ? [] : [`Not tested: ${untested}.`]),
+    ...(others.length < checks.length ? ["The sandbox blocked an operation."] : []),
+  ];
+  if (sentences.length > 0) return sentences.join(" ");
   return checks.length < properties.length ? "The verdict depends on a fact that only you can confirm." : "No verdict.";
 }
 

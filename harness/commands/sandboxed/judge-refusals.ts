@@ -7,10 +7,9 @@ import type { Result } from "../../results/result-schema.ts";
 import { currentSandbox } from "../../sandbox/current.ts";
 import { explainRefusals, inferRefusedWrites } from "../../sandbox/explain.ts";
 import { readRefusals } from "../../sandbox/record.ts";
-import type { Property } from "../../verdict/property.ts";
+import { type Property, REFUSALS_PROPERTY } from "../../verdict/property.ts";
 import { isNewViolation } from "../../verdict/verdict.ts";
 
-const PROPERTY = "what the sandbox refused";
 /**
  * The properties of locks and replicas that an unexpected error can break. It cannot make two holders overlap, or
  * replicas diverge.
@@ -18,6 +17,8 @@ const PROPERTY = "what the sandbox refused";
 const BROKEN_BY_AN_ERROR = /^(no crash|progress|jobs|renewal)\b/;
 
 const STUB_ADVICE = "An HTTP server can get a stub instead, under `services` in a --scenario file.";
+
+const ALLOW_PORT = /--allow-port \d+/g;
 
 const isOfService = ({ kind }: Result): boolean => kind === "app" || kind === "simulation";
 
@@ -61,10 +62,18 @@ export function applyRefusals<Judged extends Result>(result: Judged, explained: 
       (row): Property =>
         isInDoubt(row) ? { name: row.name, arm: row.arm, state: "not tested", message: `${doubt} ${message}` } : row,
     ),
-    { name: PROPERTY, state: "not tested", message },
+    { name: REFUSALS_PROPERTY, state: "not tested", message },
   ];
   const hasDoubt = properties.some(isInDoubt);
   if (status === "failed" && (!hasDoubt || judged.some(isNewViolation))) return { ...result, properties: judged };
   const before = hasDoubt ? `${statusReason} ${doubt}` : status === "unknown" ? statusReason : "";
-  return { ...result, properties: judged, status: "unknown", statusReason: `${before}\n${message}`.trim() };
+  const added = omitKnownPorts(explained, before).join(" ");
+  return { ...result, properties: judged, status: "unknown", statusReason: `${before}\n${added}`.trim() };
+}
+
+/** A run that has stopped at a refused connection already says how to allow or stub its port. */
+function omitKnownPorts(explained: readonly string[], reason: string): string[] {
+  const known: string[] = reason.match(ALLOW_PORT) ?? [];
+  const others = explained.filter((line) => !line.match(ALLOW_PORT)?.every((option) => known.includes(option)));
+  return others.every((line) => line === STUB_ADVICE) ? [] : others;
 }

@@ -41,4 +41,7 @@ it("an open assumption asks for the user's answer, and is not listed as an untes
   };
   expect(headlineOf("assumptions")).toBe("The verdict depends on a fact that only you can confirm.");
   expect(headlineOf("recovery", "assumptions")).toBe("Not tested: recovery.");
+  expect(headlineOf("idempotent", "what the sandbox refused", "recovery")).toBe(
+    "Not tested: idempotent and recovery. The sandbox blocked an operation.",
+  );
 });

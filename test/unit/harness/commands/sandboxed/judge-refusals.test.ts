@@ -40,3 +40,9 @@ test.each([
 ])("the advice for %s allows only %s", (target, path) => {
   expect(choosePathToAllow(target, { protected: ["/srv/shop"] })).toBe(path);
 });
+
+test("the advice on a port is not repeated if the verdict's reason already has it", () => {
+  const result = { kind: "app", status: "unknown", statusReason: "Add --allow-port 9200.", properties: [] };
+  const { statusReason } = applyRefusals(result, ["Try --allow-port 9200.", "Try --allow-port 920."]);
+  expect(statusReason).toBe("Add --allow-port 9200.\nTry --allow-port 920.");
+});
