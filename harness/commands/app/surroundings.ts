@@ -49,6 +49,8 @@ export interface AppTestEnvironment {
   environment: EnvVariables;
   /** Overrides `environment` for the user's tests. */
   testVariables: EnvVariables;
+  /** The value of `--postgres`. */
+  postgresSetup: string | undefined;
   /** The test PostgreSQL's direct address, which Holdfast's own queries use to bypass the proxy. */
   database: Database | undefined;
   /** The proxy through which the tested programs reach the private PostgreSQL. */
@@ -139,6 +141,7 @@ export async function openAppTestEnvironment(
   });
   return {
     ...first,
+    postgresSetup: postgres,
     // Suppress the database setup's messages, which the first setup has already printed.
     openForLane: (owner) => openForLane(owner, { ...io, progress: { ...progress, note() {} } }),
     // Test runners set NODE_ENV to `test` only if it is unset, so the tests do not get its default.

@@ -129,6 +129,12 @@ export class Databases {
     return Promise.all([...this.databases.values()].map(work));
   }
 
+  /** The id that PostgreSQL's next transaction gets, or 0 in a run without PostgreSQL. */
+  async readNextTransactionId(): Promise<number> {
+    const found = await this.server?.connection.query("select txid_snapshot_xmax(txid_current_snapshot()) as id");
+    return Number(found?.rows[0].id ?? 0);
+  }
+
   async makeCheckpoint(): Promise<Checkpoint> {
     const number = ++this.newest;
     const [keys, databases] = await Promise.all([listKeyCopies(this.redis), this.followDatabases()]);

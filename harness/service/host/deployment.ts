@@ -47,6 +47,8 @@ export interface IsolatedEnvironment {
   environment: Environment;
   /** Overrides `environment` for the user's tests. */
   testVariables?: Environment;
+  /** The value of `--postgres`. */
+  postgresSetup?: string | undefined;
   database: Database | undefined;
   gateway: Gateway | undefined;
   guard: Pick<ServerWatch, "check">;
@@ -189,6 +191,10 @@ export class Deployment {
       fail,
     });
     ({ outside: this.outside, places: this.places } = this.instruments);
+  }
+
+  get postgresSetup(): string | undefined {
+    return this.surroundings.postgresSetup;
   }
 
   get hasPostgres(): boolean {

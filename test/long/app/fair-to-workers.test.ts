@@ -1,5 +1,5 @@
 // What Holdfast's own faults cause is not the worker's defect, and its screens lead to a first job that runs.
-import { writeFileSync } from "node:fs";
+import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { folderForTest } from "../../support/run-harness.ts";
@@ -43,6 +43,56 @@ test.each([
   const { exitCode, text } = await runWorkerTest([...options, ...retries], `node invoices.mjs ${mode}`);
   expect(exitCode, text).toBe(2);
   expect(text).toMatch(/This query of the job found no row: SELECT \* FROM invoices .* INSERT INTO invoices/);
+});
+
+const runFeed = (command: string, seed?: string, ...more: string[]) => {
+  const setup = ["--postgres", "feeds.sql", ...(seed ? ["--postgres", seed] : [])];
+  const job = ["--bullmq", "mail", "--data", '{"id":"{id}"}', "--job-options", "{}"];
+  return runWorkerTest(
+    [...job, ...setup, ...more, "--only-faults", "redeliver", "--background-within", "500ms"],
+    command,
+  );
+};
+
+function writeSeed(sql: string): string {
+  const seed = join(folderForTest(), "seed.sql");
+  writeFileSync(seed, sql);
+  return seed;
+}
+
+const readDraft = ({ result }): string => `${result.statusReason.match(/(?<=^ {2})(--|INSERT) .*/gm).join("\n")}\n`;
+
+test("the drafts fill an optional link, and then add only the child rows to the same file", async () => {
+  const first = await runFeed("node feeds.mjs");
+  expect(first.text).toContain("OR (false = true AND state = 'sending'))");
+  expect(readDraft(first)).toMatch(/real values: name\.\nINSERT INTO feeds .*\nINSERT INTO posts .*feed_id.*'new'/);
+
+  const seed = writeSeed(readDraft(first));
+  const second = await runFeed("node feeds.mjs", seed);
+  expect(second.text).toContain(`append this draft to ${seed}.`);
+  expect(readDraft(second).match(/INSERT INTO .*?\)/g)).toEqual(['INSERT INTO readers (feed_id, "url")']);
+
+  appendFileSync(seed, readDraft(second));
+  expect((await runFeed("node feeds.mjs", seed, "--bail")).text).toContain("One job sends POST example.com");
+});
+
+test.each([
+  [
+    "a null link",
+    "INSERT INTO posts (id) VALUES (1)",
+    "id is null, which matches no row. If it comes from posts.feed_id",
+  ],
+  ["another state", "INSERT INTO posts (id, state) VALUES (1, 'sent')", `UPDATE posts SET "state" = 'new'::text`],
+])("a seeded row with %s gets no further INSERT", async (_, sql, advice) => {
+  const { text } = await runFeed("node feeds.mjs", writeSeed(sql));
+  expect(text).toContain(advice);
+  expect(text).not.toMatch(/INSERT INTO|another option/);
+});
+
+test("a job whose row the workers have processed at their start says so", async () => {
+  const seed = writeSeed("INSERT INTO posts (id) VALUES (1)");
+  const { text } = await runFeed("node feeds.mjs sweep", seed, "--effect", "sent (\\d+)");
+  expect(text).toContain("The workers changed its row in posts when they started, before the job was added.");
 });
 
 test("a suspected loss is announced, and survives an interruption as not confirmed", async () => {

@@ -18,7 +18,8 @@ import type { KnownJob } from "../../../service/queues/known-job.ts";
 import { isRunning, readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
-import { explainMissingRows } from "./missing-rows.ts";
+import { explainMissingRows, findSeedOf } from "./missing-rows.ts";
+import { PLACEHOLDERS_COMMENT } from "./seed-draft.ts";
 
 /** Thrown if the job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
@@ -162,12 +163,16 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     if (!failure) return;
     const [what, error, job] = failure;
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
+    const seed = findSeedOf(deployment);
+    const ifSeeded = seed.sql.includes(PLACEHOLDERS_COMMENT)
+      ? `If it rejects a placeholder in ${seed.name}, replace that value. `
+      : "";
     const advice =
       refusal ??
       (await explainMissingRows(deployment, error)) ??
       (call
         ? `If it needs a particular reply from its provider, ${suggestStubFile(new URL(call.url).host)}`
-        : `Set the variables that it needs with --env.${adviseOnJobName(plan)}`);
+        : `${ifSeeded}Set the variables that it needs with --env.${adviseOnJobName(plan)}`);
     const quoted = error
       ? `:\n  ${quotable(stripVTControlCharacters(error).replace(/\s+/g, " ").trim())}`
       : `.${processes.quoteOutput()}`;

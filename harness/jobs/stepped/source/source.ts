@@ -9,7 +9,7 @@ import type { ActionSource } from "../../../races/real/runner.ts";
 import { type KeyCopies, listKeyCopies } from "../../../redis/key-copies.ts";
 import { measureSlowdown } from "../../../service/clock.ts";
 import { toKeyId } from "../../../service/data/access.ts";
-import type { Checkpoint } from "../../../service/data/data.ts";
+import type { Checkpoint, Databases } from "../../../service/data/data.ts";
 import { findExtraWorkSources } from "../../../service/data/extra-work.ts";
 import type { DequeuedJob } from "../../../service/data/outcome.ts";
 import type { RecordedJob } from "../../../service/host/deliveries.ts";
@@ -35,6 +35,7 @@ import { captureFollowUp } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
 import { explainMissingRows } from "./missing-rows.ts";
 import { addJob } from "./producer.ts";
+import { explainStartUpWork } from "./start-up-work.ts";
 import { planReadControls } from "./unused-reads.ts";
 
 export const JOB_SCENARIO_NAME = "default";
@@ -164,10 +165,13 @@ export class JobSource implements ActionSource {
     const { data, traffic, testbed, player, processes, effects, options } = deployment;
     const { deliveries } = testbed;
     this.deployment = deployment;
+    const firstTransaction = await data.readNextTransactionId();
     await deployment.startService();
     await player.setUp();
     const started = await data.makeCheckpoint();
     const readAdded = await deliveries.beginAdding();
+    const startUp = { from: firstTransaction, until: await data.readNextTransactionId() };
+    const effectsBefore = (await effects.list()).length;
     await addJob(deployment);
     const dequeueTimeoutMs = options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown();
     const added =
@@ -239,9 +243,14 @@ export class JobSource implements ActionSource {
       );
       const missingRows = await explainMissingRows(deployment);
       const written = await listWrittenData(deployment, facts, queued);
+      const hasSeenEffect = (await effects.list()).length > effectsBefore;
+      const startUpWork =
+        hasSeenEffect || this.name !== JOB_SCENARIO_NAME ? undefined : await explainStartUpWork(deployment, startUp);
       this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
       const listUnusedReads = await planReadControls(deployment, { job, facts, queued });
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
+      if (startUpWork && !(await hasCallsOrData(data, facts, written)))
+        throw new UntestableJob(`The job did nothing. ${startUpWork}`);
       this.outlines = [await this.describeOutline(deployment, facts, written, missingRows)];
       const { ignore } = this.outlines[0]!;
       const pair = { name: JOB_PAIR_SCENARIO, actions: JOB_PAIR_IDS.map(nameJob), isJobPair: true };
@@ -304,14 +313,14 @@ export class JobSource implements ActionSource {
   private async describeOutline(
     { data, processes, options, player }: Deployment,
     facts: DequeuedJob,
-    { tables, keys, summary }: WrittenData,
+    written: WrittenData,
     missingRows: string | undefined,
   ): Promise<ScenarioOutline> {
+    const { tables, keys } = written;
     const queueFields = listQueueFields(facts, await data.readCatalog());
     const changed = tables.filter((name) => !queueFields.includes(name));
     // A job may use a key and leave nothing behind, as with a lock around the query that found no row.
-    const hasEffect =
-      options.plan.effects || summary.calls.length > 0 || summary.data.some((name) => !queueFields.includes(name));
+    const hasEffect = options.plan.effects || (await hasCallsOrData(data, facts, written));
     if ((changed.length + keys.length === 0 || (missingRows && !hasEffect)) && this.name === JOB_SCENARIO_NAME)
       throw new UntestableJob(
         missingRows
@@ -335,6 +344,11 @@ interface WrittenData {
   tables: string[];
   keys: string[];
   summary: Omit<JobSummary, "ignored">;
+}
+
+async function hasCallsOrData(data: Databases, facts: DequeuedJob, { summary }: WrittenData): Promise<boolean> {
+  const queueFields = listQueueFields(facts, await data.readCatalog());
+  return summary.calls.length > 0 || summary.data.some((name) => !queueFields.includes(name));
 }
 
 export const describeMissingEffect = (plan: AppPlan): string =>
