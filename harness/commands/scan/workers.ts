@@ -3,8 +3,11 @@
 import { shellLiteral } from "../../core/config/option.ts";
 import { type CommandLineFlags, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { readSource } from "../../lock/call/imports.ts";
+import { addsOneJob } from "../../service/plan.ts";
 import { isFullyKnown } from "./constants.ts";
 import { findDatabaseSetup } from "./database.ts";
+import { formatJobData } from "./job-data.ts";
+import { findPgBossJob, type PgBossJob } from "./pg-boss.ts";
 import { selectProducerOptions } from "./producer-options.ts";
 import {
   type ImportGraph,
@@ -54,7 +57,7 @@ function suggestWorkerTest(
   const { library, file, queue } = worker;
   const start = findStartCommand(worker.owner, graph, { file, packages });
   const database = findDatabaseSetup(start.owner, packages, start.loads);
-  const job = queue === undefined ? undefined : guessJob(worker, queue);
+  const job = queue === undefined ? undefined : guessJob(worker, queue, database ? packages : []);
   // A run that finds the producer reads its options itself. A copy in the command would go stale.
   const isReadByRun = job && selectProducerOptions(queues, start.owner.folder, job.queue, job.name) !== undefined;
   const flags: CommandLineFlags = {
@@ -97,7 +100,11 @@ interface Job {
   options: string | undefined;
 }
 
-function guessJob({ file, jobName, data: sent, options }: QueueWorker, queue: string): Job {
+function guessJob(
+  { file, jobName, data: sent, options }: QueueWorker,
+  queue: string,
+  packages: readonly Package[],
+): Job {
   // The handler is in the worker's file, or in a file that it imports.
   const handler =
     [file.text, ...listImportedFiles(file.path).map(readSource)].find((text) => /\bjob\.data\b/.test(text)) ??
@@ -107,7 +114,7 @@ function guessJob({ file, jobName, data: sent, options }: QueueWorker, queue: st
   return {
     queue,
     name: jobName ?? DISPATCH.exec(handler)?.[1],
-    data: Object.keys(data).length > 0 ? JSON.stringify(data, fillIn) : undefined,
+    data: Object.keys(data).length > 0 ? formatJobData(data, packages) : undefined,
     options: typeof retries.attempts === "number" && isFullyKnown(retries) ? JSON.stringify(retries) : undefined,
   };
 }
@@ -119,13 +126,27 @@ const listBullmqFlags = ({ queue, name, data, options }: Job): CommandLineFlags 
   jobOptions: options,
 });
 
+/** `--start` runs once for each job only if it contains the job's id. */
+const withJobId = (data = "{}"): string =>
+  addsOneJob(data) ? data : JSON.stringify({ ...JSON.parse(data), id: "{id}" });
+
+const formatScript = (script: string): string => `node -e "${script.replace(/["$`\\]/g, "\\$&")}"`;
+
 /** A command that adds the job with the project's own copy of Bull. */
-function formatBullProducer({ queue, name, data = '{"id":"{id}"}', options }: Job): string {
-  // `--start` runs once for each job only if it contains `{id}`.
-  const numbered = data.includes("{id}") ? data : JSON.stringify({ ...JSON.parse(data), id: "{id}" });
-  const given = [name && JSON.stringify(name), numbered, options].filter(Boolean).join(", ");
-  const script = `new (require("bull"))(${JSON.stringify(queue)}, process.env.REDIS_URL).add(${given}).then(() => process.exit())`;
-  return `node -e "${script.replace(/["$`\\]/g, "\\$&")}"`;
+function formatBullProducer({ queue, name, data, options }: Job): string {
+  const given = [name && JSON.stringify(name), withJobId(data), options].filter(Boolean).join(", ");
+  return formatScript(
+    `new (require("bull"))(${JSON.stringify(queue)}, process.env.REDIS_URL).add(${given}).then(() => process.exit())`,
+  );
+}
+
+/** A command that adds the job with the project's own pg-boss. Only its newer versions export the class by name. */
+function formatPgBossProducer({ queue, data, options }: PgBossJob, packages: readonly Package[]): string {
+  const given = [JSON.stringify(queue), withJobId(formatJobData(data, packages)), JSON.stringify(options)];
+  return formatScript(
+    'import("pg-boss").then((all) => new (all.PgBoss ?? all.default)(process.env.DATABASE_URL).start())' +
+      `.then((boss) => boss.send(${given.filter(Boolean).join(", ")})).then(() => process.exit())`,
+  );
 }
 
 /** Matches the first job name that a handler tests for. */
@@ -139,19 +160,6 @@ function listDataFields(source: string): string[] {
   return [...source.matchAll(uses)].flatMap(
     ([, field, list = ""]) => field ?? list.split(",").flatMap((item) => /^\s*(\w+)/.exec(item)?.[1] ?? []),
   );
-}
-
-/** Placeholders for job data, chosen by the field's name. */
-const PLACEHOLDERS: readonly (readonly [RegExp, unknown])[] = [
-  [/e?mail(Address)?$|^(to|b?cc|from|replyTo|recipient)$/i, "user{id}@example.com"],
-  [/(url|link)$/i, "https://example.com/{id}"],
-  [/(amount|count|quantity|price|total)$/i, 1],
-];
-
-/** A replacer for `JSON.stringify`, which gives each unknown value a placeholder. */
-function fillIn(key: string, value: unknown): unknown {
-  const isData = typeof value !== "object" || Array.isArray(value) || Object(value).constructor === Object;
-  return value !== undefined && isData ? value : (PLACEHOLDERS.find(([name]) => name.test(key))?.[1] ?? "{id}");
 }
 
 /** Matches a queue's name in a route, a task's decorator, a call or `task_queues`. */
@@ -202,8 +210,9 @@ function suggestWithOwnProducer(
   packages: readonly Package[],
 ): Suggestion {
   const database = findDatabaseSetup(start.owner, packages);
+  const job = library === "pg-boss" ? findPgBossJob(file, start.owner) : undefined;
   const command = formatRerunCommand("app", {
-    start: "ADD-JOB {id}",
+    start: job ? formatPgBossProducer(job, packages) : "ADD-JOB {id}",
     postgres: database?.setup,
     envDefaults: findEnvDefaults(start.owner),
   });
@@ -212,6 +221,9 @@ function suggestWithOwnProducer(
     file,
     owner: start.owner,
     command: formatAppCommand(command, start),
-    notes: ["Replace ADD-JOB with a command that adds one job.", ...(database?.notes ?? [])],
+    notes: [
+      job ? "Check the values in --start." : "Replace ADD-JOB with a command that adds one job.",
+      ...(database?.notes ?? []),
+    ],
   };
 }

@@ -383,3 +383,30 @@ test("a signal stops a scan that is busy reading", async () => {
   const { exitCode, signal, stdout } = await run;
   expect([exitCode ?? signal, stdout]).toEqual([expect.toBeOneOf([143, "SIGTERM"]), ""]);
 });
+
+test.each([
+  ["schema.sql", "CREATE TABLE order_items (id uuid PRIMARY KEY); CREATE TABLE users (id serial, token uuid);"],
+  ["tables.ts", 'pgTable("order_items", {\n id: uuid("id") }); pgTable("users", { id: serial("id") });'],
+  ["schema.prisma", "model OrderItem {\n id String @id @default(uuid())\n}\nmodel User {\n id Int @id\n}"],
+])("a job's data gets a UUID where %s has one, and no id in a limit or a flag", async (name, schema) => {
+  const [command] = await listCommands({
+    "package.json": manifest(["bullmq", "pg"]),
+    [name]: schema,
+    "w.mjs": `${BULLMQ} import "pg";
+      new Worker("q", (job) => { const { orderItemId, userId, hourlyLimit, isRetry } = job.data; });`,
+  });
+  expect(command).toContain('{"orderItemId":"{uuid}","userId":"{id}","hourlyLimit":100,"isRetry":false}');
+});
+
+test.each([
+  ["", 'boss.send(\\"mail\\", {\\"userId\\":\\"{id}\\"})'],
+  [", { retryLimit: 5 }", '{\\"userId\\":\\"{id}\\"}, {\\"retryLimit\\":5})'],
+  [", chooseOptions()", "ADD-JOB"],
+])("pg-boss's producer is copied only if its options '%s' can be read", async (options, expected) => {
+  const [command] = await listCommands({
+    "package.json": manifest(["pg-boss"], { start: "node w.js" }),
+    "w.js": 'boss.work("mail", send);',
+    "api.js": `response.send("ok"); boss.send("mail", { userId: user.id }${options});`,
+  });
+  expect(command).toContain(expected);
+});
