@@ -42,12 +42,19 @@ export const assumeHarmlessWrite = (table: string, fields: readonly string[] = [
 export const assumeRead = (call: string): Assumption =>
   assume(`read=${call}`, `${call} only reads (if it changes something, use --assume ${shellQuote(`effect=${call}`)})`);
 
-/** @param work a name of `ExtraWork`, or a write to a file that cannot be compared */
-export const assumeHarmlessRepeat = (work: string): Assumption =>
-  assume(
-    `harmless=${work}`,
-    `a second ${work} is harmless${work.startsWith("delayed job ") ? " (an id that names the work, such as BullMQ's jobId, prevents it)" : ""}`,
-  );
+/**
+ * What must be true of work that a job repeated. Nothing, if its guarantee already allows repeats.
+ * @param repeated names of `ExtraWork`, or writes to files that cannot be compared
+ */
+export function assumeHarmlessRepeats(repeated: readonly string[], guarantee: string | undefined): Assumption[] {
+  if (guarantee === "at-least-once") return [];
+  return repeated.map((work) => {
+    const remedy = work.startsWith("delayed job ")
+      ? " (an id that names the work, such as BullMQ's jobId, prevents it)"
+      : "";
+    return assume(`harmless=${work}`, `a second ${work} is harmless${remedy}`);
+  });
+}
 
 export const assumeUntested = (route: string): Assumption => assume(`untested=${route}`, `${route} needs no test`);
 

@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { assumeHarmlessRepeat, assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
+import { assumeHarmlessRepeats, assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
 import { type AppPlan, hasSelfReportedEffects } from "../../service/plan.ts";
 import { remembersKey } from "../../service/providers/idempotency-keys.ts";
 import { listAssumedRetries } from "../../service/queues/job-options.ts";
@@ -191,10 +191,11 @@ export class CrashPointTester {
   ): Pick<CrashStep, "assumptions"> {
     const wasRetried =
       readEnding(this.job.recording, recovery.snapshots)?.state === "retried" || crash.hasFailedAttempt;
+    const { repeated } = this.judge.compareDelayedJobs([crash.snapshot, ...recovery.snapshots]);
     const assumptions = [
       ...listAssumedHosts(listAllEffects(crash, recovery)).map(assumeKeys),
       ...listExtraWrites(additional),
-      ...this.judge.compareDelayedJobs([crash.snapshot, ...recovery.snapshots]).repeated.map(assumeHarmlessRepeat),
+      ...assumeHarmlessRepeats(repeated, this.plan.guarantee),
       ...(wasRetried ? listAssumedRetries(this.plan, "stepped") : []),
     ];
     return assumptions.length > 0 ? { assumptions } : {};

@@ -6,7 +6,7 @@ import { redactSecrets } from "../../core/secrets.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { SearchResultAggregator } from "../../search/tally.ts";
-import { assumeHarmlessRepeat, assumeKeys } from "../../service/assumptions.ts";
+import { assumeHarmlessRepeats, assumeKeys } from "../../service/assumptions.ts";
 import { describeQueueData } from "../../service/queues/job-commands.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../../service/scenario/trial.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
@@ -78,7 +78,7 @@ const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string 
       : "plain";
 
 /** Lists what must be true if a run in which two workers got the job is to count as one delivery. */
-function listAssumptions({ run: { outcome }, ruling }: JudgedRun): Assumption[] {
+function listAssumptions({ profiler }: SearchTask, { run: { outcome }, ruling }: JudgedRun): Assumption[] {
   const { baseline } = ruling?.nearest ?? {};
   const isIgnored = (work: string) => ruling?.masks.ignored.includes(work.replace(/^write to /, ""));
   const repeated = Object.entries(outcome?.extraWork ?? {}).filter(
@@ -86,7 +86,10 @@ function listAssumptions({ run: { outcome }, ruling }: JudgedRun): Assumption[] 
   );
   return [
     ...(outcome?.assumedIdempotent ?? []).map(assumeKeys),
-    ...repeated.map(([work]) => assumeHarmlessRepeat(work)),
+    ...assumeHarmlessRepeats(
+      repeated.map(([work]) => work),
+      profiler.runner.subject.guarantee,
+    ),
   ];
 }
 
@@ -155,11 +158,14 @@ export class JobRedeliveryTester {
     const { run } = judged;
     const { deliveries, claimRace } = this;
     if (claimRace && task.trial.mode === "claimed-together")
-      Object.assign(claimRace, { wasContested: run.outcome?.wasClaimContested, assumptions: listAssumptions(judged) });
+      Object.assign(claimRace, {
+        wasContested: run.outcome?.wasClaimContested,
+        assumptions: listAssumptions(task, judged),
+      });
     const redelivery = run.outcome?.redelivery ?? "not taken";
     if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
     const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
-    const assumptions = [...(deliveries[kind]?.assumptions ?? []), ...listAssumptions(judged)];
+    const assumptions = [...(deliveries[kind]?.assumptions ?? []), ...listAssumptions(task, judged)];
     const harm = run.outcome?.reusedKeys?.length ? "key reused" : "repeated";
     if (!deliveries[kind]?.harm) deliveries[kind] = { harm: isHarmful ? harm : undefined, assumptions };
   }
