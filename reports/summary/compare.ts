@@ -84,7 +84,7 @@ const BEST_CASE_SUBJECTS: Readonly<Record<string, string>> = {
 };
 
 function describeRow({ name, base, head, metric, failure }: ComparisonRow): string {
-  if (failure?.change === "vanished") return `it fixes "${name}"`;
+  if (failure?.change === "vanished") return `it fixes this failure: ${name}`;
   if (!metric) return `${name} went from ${base} to ${head}`;
   const start = name.lastIndexOf(": ");
   const owner = start < 0 ? "" : `in ${name.slice(0, start)}, `;

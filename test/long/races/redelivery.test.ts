@@ -222,7 +222,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     writeFileSync(join(cwd, "depot.mjs"), FILES["depot.mjs"].replace('STYLE = "check"', 'STYLE = "claim"'));
     expect((await again()).stdout).toContain("PASSED");
     const { exitCode, stdout } = await harness("compare", `harness-results/${id}`, "latest");
-    expect([exitCode, stdout]).toEqual([0, expect.stringContaining("Fixed")]);
+    expect([exitCode, stdout]).toEqual([0, expect.stringContaining("it fixes this failure")]);
   });
 });
 
