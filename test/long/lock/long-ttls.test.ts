@@ -7,7 +7,7 @@ test.each([
   ["ttlMs: 6000000", [], []],
   ["ttlMs: 30000, renews: true", ["--renews"], []],
   ["ttlMs: 300000, renews: true", ["--renews"], []],
-  ["ttlMs: 30000", ["--renews"], ["renewal"]],
+  ["ttlMs: 30000", ["--renews"], ["mutual exclusion", "renewal"]],
   ["ttlMs, tries: 10", [], []],
   ["ttlMs, tries: 150, forgets: true", [], ["release"]],
 ])(
