@@ -106,12 +106,13 @@ function keepsNeither(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
 }
 
 /**
- * True if the result is this action's own effect, which the other action replaces in both sequential orders. The two
- * then write the same data, as an undo and a concurrent edit do, and either may win.
+ * True if the result is this action's own effect, which the other action replaces in a sequential order. The two then
+ * write the same data, as an undo and a concurrent edit do, and either may win. One order is enough, because an undo
+ * that comes after the edit may skip to an earlier step.
  */
 function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionOrder, side: number): boolean {
   const [own, other] = [alone[side]!, alone[1 - side]!];
-  const isReplaced = serial.every(([view]) => !differsFromAll(view, other));
+  const isReplaced = serial.some(([view]) => !differsFromAll(view, other));
   return isReplaced && differsFromAll(before, own) && !differsFromAll(concurrent, own);
 }
 

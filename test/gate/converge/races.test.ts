@@ -67,3 +67,8 @@ test.each([
   const { causes } = await search("apps/comments", { isNested }, { schedules: 100, regions: 2 });
   expect(causes.map(({ oracle }) => oracle)).toEqual(oracles);
 });
+
+test("an undo may win against a concurrent write, even if it would undo something else after that write", async () => {
+  const { causes, limits } = await search("apps/loro-undo", {}, { seed: 2879269725, index: 4273, ops: 60 });
+  expect([causes, limits.length]).toEqual([[], 1]);
+});
