@@ -18,8 +18,9 @@ import type { KnownJob } from "../../../service/queues/known-job.ts";
 import { isRunning, readKnownJobs } from "../../../service/queues/known-jobs.ts";
 import { hasRole } from "../../../service/queues/queues.ts";
 import { quotable } from "../../../service/shell.ts";
-import { explainMissingRows, findSeedOf } from "./missing-rows.ts";
+import { explainMissingRows } from "./missing-rows.ts";
 import { PLACEHOLDERS_COMMENT } from "./seed-draft.ts";
+import { findSeedFile } from "./seed-file.ts";
 
 /** Thrown if the job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
@@ -163,7 +164,7 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
     if (!failure) return;
     const [what, error, job] = failure;
     const call = stubs.received.slice(callsBefore).findLast(({ method }) => method !== "MAIL");
-    const seed = findSeedOf(deployment);
+    const seed = findSeedFile(deployment.postgresSetup, deployment.options.cwd);
     const ifSeeded = seed.sql.includes(PLACEHOLDERS_COMMENT)
       ? `If it rejects a placeholder in ${seed.name}, replace that value. `
       : "";

@@ -17,9 +17,6 @@ const nameTable = (query: ProxiedCommand): string | undefined =>
     ?.replaceAll('"', "")
     .replace(/^public\./, "");
 
-export const findSeedOf = ({ postgresSetup, options }: Deployment): SeedFile =>
-  findSeedFile(postgresSetup, options.cwd);
-
 /** The job's own SELECT and UPDATE statements. */
 export const listJobQueries = ({ traffic }: Deployment): ProxiedCommand[] =>
   traffic.log.commands.filter((query) => {
@@ -60,7 +57,7 @@ async function adviseOnNull(deployment: Deployment, query: ProxiedCommand, colum
       .filter(([, link]) => link.table === nameTable(query) && link.column === column)
       .map(([name]) => `${table}.${name}`),
   );
-  const seed = findSeedOf(deployment);
+  const seed = findSeedFile(deployment.postgresSetup, deployment.options.cwd);
   const where = seed.isGiven ? seed.name : "the job's rows";
   const advice = source
     ? `If it comes from ${source}, set that column in ${where}, and insert the row that it refers to.`
@@ -84,7 +81,7 @@ async function adviseOnQuery(deployment: Deployment, query: ProxiedCommand): Pro
   const drafts = await data.inEachDatabase((one) => draftSeed(one, query));
   const draft = drafts.find(Boolean) ?? { hasRow: false, lines: [] };
   if (draft.hasRow && nameTable(query)! in (await data.readChanges())) return undefined;
-  const seed = findSeedOf(deployment);
+  const seed = findSeedFile(deployment.postgresSetup, deployment.options.cwd);
   // If no condition could be read, only the file shows that the draft has been applied.
   const isApplied = !draft.hasRow && draft.lines.length > 0 && seed.sql.includes(draft.lines.at(-1)!);
   return adviseOnDraft(isApplied ? { hasRow: true, lines: [] } : draft, seed);

@@ -3,7 +3,8 @@ import pg from "pg";
 import type { Databases } from "../../../service/data/data.ts";
 import type { Deployment } from "../../../service/host/deployment.ts";
 import { isOnJobId, listQueriedTables, readConditions } from "./job-query.ts";
-import { findEmptyQuery, findSeedOf, listJobQueries } from "./missing-rows.ts";
+import { findEmptyQuery, listJobQueries } from "./missing-rows.ts";
+import { findSeedFile } from "./seed-file.ts";
 
 /** The ids of PostgreSQL's next transaction when the workers were started, and when the job was added. */
 export interface StartUpTransactions {
@@ -45,7 +46,7 @@ export async function explainStartUpWork(
 ): Promise<string | undefined> {
   const table = await findWrittenTable(deployment, transactions);
   if (table === undefined) return undefined;
-  const seed = findSeedOf(deployment);
+  const seed = findSeedFile(deployment.postgresSetup, deployment.options.cwd);
   return (
     `The workers changed its row in ${table} when they started, before the job was added. ` +
     `If they process all due rows at start-up, make those rows due later${seed.isGiven ? ` in ${seed.name}` : ""}, ` +
