@@ -147,7 +147,8 @@ test("harness app is UNKNOWN in virtual time if the log line given as --effect i
 
 // The worker in the test above shows that the advised option works.
 test("a job that BullMQ fails after two crashes is explained by maxStalledCount, and not by a lost log line", async () => {
-  const { result, text } = await runMailer("plain nothing", ...virtualKills);
+  // A search that ends by the clock may not reach the second crash on a busy machine.
+  const { result, text } = await runMailer("plain nothing", ...virtualKills, "--schedules", "200");
   expect(result.status, text).toBe("failed");
   expect(text).toContain("Raise maxStalledCount");
   expect(text).not.toContain("only its log line lost");
