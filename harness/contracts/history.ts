@@ -168,6 +168,8 @@ export interface SampleDetail {
   cpuMs?: number;
   loopActiveMs?: number;
   loopIdleMs?: number;
+  /** Since the last measurement: how long the main thread could have run, but had no processor. 0 outside Linux. */
+  cpuWaitMs?: number;
   /** How many handles and timers keep the process alive. */
   handles?: number;
   /** What still exists after the lock was closed, such as `Timeout` or `TCPSocketWrap`. */

@@ -106,10 +106,13 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   return times;
 }
 
+/** How long this thread has waited for a processor, ms. */
+export const ownCpuWaitMs = (): number => timesOfThread("/proc/thread-self").waitedMs;
+
 /**
  * A monotonic clock that excludes this thread's time waiting for a CPU, so that machine load does not trigger timeouts.
  */
-export const nowWithoutCpuWaitMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
+export const nowWithoutCpuWaitMs = (): number => performance.now() - ownCpuWaitMs();
 
 /** How long the main thread of a process has waited for a processor, ms. */
 export const waitedForProcessorMs = (pid: number): number => timesOfThread(`/proc/${pid}`).waitedMs;

@@ -1,4 +1,4 @@
-import type { HistoryEvent } from "../../contracts/history.ts";
+import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import {
@@ -11,6 +11,7 @@ import {
   workerOutageNs,
 } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { Anomaly } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
@@ -19,7 +20,9 @@ export function findStuckWorkers({ index, plan, allowedWaitNs }: LockRound): Ano
   return idleStretches(index, plan).flatMap((idle): Anomaly[] => {
     const lengthNs = idle.endNs - idle.startNs;
     if (lengthNs <= allowedWaitNs) return [];
-    const excusedNs = workerOutageNs(index, idle, idle.worker) + STEPS_TO_TAKE_A_JOB * estimateCpuWaitNs(index, idle);
+    // The estimate also covers the waits of Redis and the proxy, which share the machine with the workers.
+    const waitedNs = Math.max(measureOwnWaitNs(index, idle), STEPS_TO_TAKE_A_JOB * estimateCpuWaitNs(index, idle));
+    const excusedNs = workerOutageNs(index, idle, idle.worker) + waitedNs;
     if (lengthNs <= allowedWaitNs + excusedNs) return [];
     return [
       {
@@ -43,6 +46,20 @@ export function findStuckWorkers({ index, plan, allowedWaitNs }: LockRound): Ano
  * How often a worker needs a CPU to take one job: to poll the queue, read the reply, call acquire and record the event.
  */
 const STEPS_TO_TAKE_A_JOB = 4;
+
+/**
+ * How long a worker waited for something that its lock does not control, in the samples that cover a stretch. That is
+ * its wait for a CPU, which the kernel counts. A remote worker with an idle event loop also waits for the network, and
+ * for the process that relays its connections.
+ */
+function measureOwnWaitNs({ samples, incarnations }: RoundIndex, { worker, startNs, endNs }: IdleStretch): number {
+  const isRemote = incarnations.values().some((one) => one.worker === worker && one.clockErrorNs !== undefined);
+  const own = samples.filter((sample) => sample.worker === worker && sample.atNs >= startNs);
+  const lastCovering = own.findIndex(({ atNs }) => atNs >= endNs);
+  const covering = lastCovering === -1 ? own : own.slice(0, lastCovering + 1);
+  const totalMs = (field: keyof SampleDetail): number => sum(covering, ({ detail }) => Number(detail?.[field] ?? 0));
+  return (totalMs("cpuWaitMs") + (isRemote ? totalMs("loopIdleMs") : 0)) * 1e6;
+}
 
 interface IdleStretch extends TimeSpan {
   worker: number;

@@ -20,6 +20,7 @@ import { collectGarbage, keepHeapSmall, SMALL_HEAP_FLAG } from "../../core/garba
 import { normalizeHostPort } from "../../core/host-names.ts";
 import { type ConnectDestination, type ConnectOverride, interceptConnect } from "../../core/intercept-connect.ts";
 import { requireExportedFunction } from "../../core/load-module.ts";
+import { ownCpuWaitMs } from "../../core/process-state.ts";
 import { registerSecret } from "../../core/secrets.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
@@ -631,6 +632,7 @@ function startSampling(journal: Journal): () => void {
         loopDelayP99Ms: delay.percentile(99) / 1e6,
         loopDelayMaxMs: Math.max(delay.max / 1e6, presentTurnMs),
         cpuMs: used.cpuMs - before.cpuMs,
+        cpuWaitMs: used.cpuWaitMs - before.cpuWaitMs,
         loopActiveMs: used.active - before.active,
         loopIdleMs: used.idle - before.idle,
         handles: process.getActiveResourcesInfo().length,
@@ -648,10 +650,11 @@ function startSampling(journal: Journal): () => void {
   };
 }
 
-/** The processor time of this process, and the times of its event loop, in ms since its start. */
-function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
+/** How long this process has used a processor and waited for one, and its event loop's times, in ms since its start. */
+function readUsedTimes(): { cpuMs: number; cpuWaitMs: number; active: number; idle: number } {
   const { user, system } = process.cpuUsage();
-  return { ...performance.eventLoopUtilization(), cpuMs: (user + system) / 1_000 };
+  const { active, idle } = performance.eventLoopUtilization();
+  return { cpuMs: (user + system) / 1_000, cpuWaitMs: ownCpuWaitMs(), active, idle };
 }
 
 let currentMark: ProxyClientIdentity | undefined;

@@ -238,6 +238,29 @@ describe("a stuck worker", () => {
     expect(classes([...late, sample(1, 554), sample(2, 3)])).toEqual(["wedged worker"]);
   });
 
+  test("a worker is not reported as stuck for the time that the kernel kept it alone waiting for a CPU", () => {
+    const sample = (atMs: number, number: number, loopDelayMaxMs: number, cpuWaitMs: number) =>
+      event([atMs, "sample", "info", { worker: number, incarnation: 1, detail: { loopDelayMaxMs, cpuWaitMs } }]);
+    const late = [ready(0, 1), ready(0, 2), ...jobs(65, 208), ...taken(2, 0, 916, 3068), ...taken(1, 1, 1732, 1941)];
+    const withWaits = (firstMs: number, secondMs: number, ofOtherMs: number) =>
+      classes([...late, sample(900, 1, 300, firstMs), sample(1900, 1, 300, secondMs), sample(1500, 2, 3, ofOtherMs)]);
+    expect(withWaits(400, 400, 0)).toEqual([]);
+    // The worker had a CPU, so its lock blocked the event loop.
+    expect(withWaits(2, 2, 0)).toEqual(["wedged worker"]);
+    expect(withWaits(2, 2, 800)).toEqual(["wedged worker"]);
+  });
+
+  test("a remote worker is not reported as stuck while its free event loop waits for the network", () => {
+    const sample = (atMs: number, loopIdleMs: number) =>
+      event([atMs, "sample", "info", { worker: 1, incarnation: 1, detail: { loopDelayMaxMs: 14, loopIdleMs } }]);
+    const isRemote = worker(3100, "clock", { worker: 1, detail: { boundNs: 1e6 } });
+    const late = [ready(0, 1), ready(0, 2), ...jobs(65, 208), ...taken(2, 0, 916, 3068), ...taken(1, 1, 1732, 1941)];
+    expect(classes([...late, isRemote, sample(900, 990), sample(1900, 990)])).toEqual([]);
+    expect(classes([...late, isRemote, sample(900, 10), sample(1900, 10)])).toEqual(["wedged worker"]);
+    // A local worker has no such path. It may have waited for a script of the lock that blocked Redis.
+    expect(classes([...late, sample(900, 990), sample(1900, 990)])).toEqual(["wedged worker"]);
+  });
+
   test("a worker does not count as stuck if it is busy, has no jobs, has exited or is delayed by a fault", () => {
     const busy = [ready(0, 1), ...jobs(100, 101), ...taken(1, 0, 110, 3000), ...taken(1, 1, 3001, 3100)];
     expect(classes(busy)).toEqual([]);
