@@ -1,7 +1,7 @@
 import { failsWithoutFaults } from "../../results/converge-causes.ts";
 import type { ConvergeFailure } from "../../results/converge-schema.ts";
 import { describeHarm } from "./harm-texts.ts";
-import { NOT_REPEATABLE, TEMPORARY_REVERT, WRONG_POSITION } from "./registry.ts";
+import { DUPLICATED_ITEM, LOST_FIELD, NOT_REPEATABLE, TEMPORARY_REVERT, WRONG_POSITION } from "./registry.ts";
 
 export interface LikelyCause {
   /** A headline for the failure, if one is known that is more specific than the failed check's title. */
@@ -95,10 +95,17 @@ const HARMLESS_REVERT = {
   fix: "If users may see such a revert, declare `syncChangesView: true`.",
 };
 
+const DUPLICATED_BY_CONCURRENT_ACTIONS: LikelyCause = {
+  title: "An item shows twice after two concurrent actions",
+  cause: "Each action inserted its own copy. If one follows the other, in either order, there is no such copy.",
+  fix: "Store each item once, in a map by its id. Move it by setting a rank or a parent, or with a movable list, instead of deleting and inserting it. If copies are acceptable, set `losesNoUpdate` to false.",
+};
+
 /** Diagnoses an application's failure from the faults that it needs, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
   const { about, lockedOut, harm, needs = [] } = failure;
   if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
+  if (about === DUPLICATED_ITEM) return DUPLICATED_BY_CONCURRENT_ACTIONS;
   const byClock = diagnoseByClock(failure, regionIds[0] === "server");
   if (byClock) return byClock;
   const byNeeds = diagnoseByNeeds(failure, regionIds[0] === "server");
@@ -208,7 +215,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: `${keepRemovals}If you support only shorter absences, declare the longest as \`maxOfflineMs\`.`,
     };
   }
-  if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined)
+  if (failure.about === LOST_FIELD)
     return { cause: "Two actions were concurrent, and left a row without a field that neither removes by itself." };
   if (oracle === "LOST-DURING-SYNC") {
     return {

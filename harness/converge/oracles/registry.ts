@@ -175,6 +175,12 @@ export const ORACLES: readonly Oracle[] = [
   ...APP_ORACLES,
 ];
 
+/** The `about` of a CONCURRENT-LOSS failure in which a row has lost a field. */
+export const LOST_FIELD = "a row that lacks a field";
+
+/** The `about` of a CONCURRENT-LOSS failure in which a list item has been copied. */
+export const DUPLICATED_ITEM = "an item that shows twice";
+
 /** The `Failure.about` label for a write that one sync reverted and a later sync restored. */
 export const TEMPORARY_REVERT = "a temporary revert";
 

@@ -1,6 +1,8 @@
+import { DUPLICATED_ITEM, LOST_FIELD } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
 import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
+import { findDuplicatedItem } from "./duplicated-item.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
 import { identifyItem } from "./pick.ts";
@@ -37,7 +39,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   const serial = [pair, pair.toReversed()].map((order) => new SequentialBaseline(execution, [...earlier, ...order]));
   const alone = pair.map((act) => new SequentialBaseline(execution, [...earlier, act]));
   let lost: ActionRecord[] = [];
-  let lostField: string | undefined;
+  let damage: Damage | undefined;
   let isAvoidable = false;
   do {
     for (const baseline of serial) {
@@ -56,20 +58,34 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     };
     if (removeSameItems(outcomes)) return world.coverage.count("concurrent pairs");
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
-    lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
-    if (lostField !== undefined) lost = pair;
+    damage = findDamage(outcomes);
+    if (damage) lost = pair;
     isAvoidable =
-      lostField !== undefined ||
-      keepsNeither(outcomes, pair) ||
-      areIndependent(outcomes) ||
-      dropsAddition(outcomes, pair);
+      damage !== undefined || keepsNeither(outcomes, pair) || areIndependent(outcomes) || dropsAddition(outcomes, pair);
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
   // Report no lost update if the server rejected either action. If the two actions have the same effect, the missing
   // one may be the rejected one.
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
-    reportLostUpdate(execution, { lost, lostField, isAvoidable }, serial);
+    reportLostUpdate(execution, { lost, damage, isAvoidable }, serial);
+}
+
+/** Harm that the two actions did together, and that no conflict between them forces. */
+interface Damage {
+  about: string;
+  /** What should have happened, and what happened instead. Each is part of a sentence. */
+  expected: string;
+  observed: string;
+}
+
+function findDamage({ concurrent, before, serial, alone }: ViewsByExecutionOrder): Damage | undefined {
+  const field = findLostField(concurrent, before, [serial, alone].flat(2));
+  if (field !== undefined)
+    return { about: LOST_FIELD, expected: `the row keeps ${field} or disappears`, observed: `without ${field}` };
+  const item = findDuplicatedItem(concurrent, serial.flat(), [before, ...alone.flat()]);
+  if (item === undefined) return undefined;
+  return { about: DUPLICATED_ITEM, expected: `${show(item)} has no copy`, observed: `with a copy of ${show(item)}` };
 }
 
 /**
@@ -181,15 +197,14 @@ function wasRejectedByServer({ isAnswered, result }: ActionRecord, alone: Sequen
 
 interface LostUpdate {
   lost: readonly ActionRecord[];
-  /** The path of a field that a row has lost. */
-  lostField: string | undefined;
+  damage: Damage | undefined;
   /** False if the two actions conflict, so that even a correct application may have to drop one. */
   isAvoidable: boolean;
 }
 
 function reportLostUpdate(
   { world, devices, history }: ScheduleExecution,
-  { lost, lostField, isAvoidable }: LostUpdate,
+  { lost, damage, isAvoidable }: LostUpdate,
   serial: readonly SequentialBaseline[],
 ): void {
   const { view, index } = devices.replicas[0]!;
@@ -201,16 +216,14 @@ function reportLostUpdate(
     Array.isArray(losesNoUpdate) ? losesNoUpdate.includes(step.name) : losesNoUpdate,
   );
   if (forbidden) {
-    const kept = lostField
-      ? `the row keeps ${lostField} or disappears`
-      : `${forbidden.device.id}'s ${forbidden.choices.describe()} takes effect`;
+    const kept = damage?.expected ?? `${forbidden.device.id}'s ${forbidden.choices.describe()} takes effect`;
     const expected = `${kept}, as it does sequentially: ${sequentialViews}`;
     world.fail("CONCURRENT-LOSS", index, expected, showBeside(view, serial[0]!.views[0]));
-    Object.assign(world.failure!, { expectedViews: serial[0]!.views, about: lostField && "a row that lacks a field" });
+    Object.assign(world.failure!, { expectedViews: serial[0]!.views, about: damage?.about });
     return;
   }
   const start = records.length > 2 ? `after ${describeActions(records.slice(0, -2), ", ")}, ` : "";
-  const example = `${start}${describeActions(records.slice(-2), " and ")} end as ${show(view)} when concurrent, ${lostField ? `without ${lostField}, ` : ""}but sequentially as ${sequentialViews}`;
+  const example = `${start}${describeActions(records.slice(-2), " and ")} end as ${show(view)} when concurrent, ${damage ? `${damage.observed}, ` : ""}but sequentially as ${sequentialViews}`;
   for (const { step } of lost)
     world.coverage.noteLimit({ kind: "lost update", action: step.name, actions: records.length, example });
 }

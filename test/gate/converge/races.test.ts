@@ -72,3 +72,11 @@ test("an undo may win against a concurrent write, even if it would undo somethin
   const { causes, limits } = await search("apps/loro-undo", {}, { seed: 2879269725, index: 4273, ops: 60 });
   expect([causes, limits.length]).toEqual([[], 1]);
 });
+
+test.each([
+  [false, ["an item that shows twice"]],
+  [true, []],
+])("two concurrent moves of one item must leave one copy (ranked: %s)", async (isRanked, abouts) => {
+  const { causes } = await search("apps/playlist", { isRanked }, { schedules: 300, regions: 2 });
+  expect(causes.map(({ about }) => about)).toEqual(abouts);
+});
