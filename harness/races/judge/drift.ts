@@ -9,19 +9,30 @@ import { findTimestampFields, findVolatileFields, parseTimestampMs } from "./noi
 
 type IgnoreRules = Pick<ComparisonRules, "ignored" | "noise">;
 
+export interface Drift {
+  /** How the runs differ, as the rest of a sentence whose subject is the action. */
+  message: string;
+  /** The columns or tables that differ, as `ignore` names them. */
+  columns?: string[];
+}
+
 /**
  * Describes how runs of the same requests differ, ignoring ids, timestamps and tokens. Returns undefined if the runs
  * agree.
  */
-export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules): string | undefined {
+export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules): Drift | undefined {
   const masks = buildFieldMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
     const [was, is] = [first, other].map(({ answers }) => answers.map(formatStatus).join(", "));
-    if (diffResponses(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
+    if (diffResponses(other, first, describeStatus).length > 0)
+      return { message: `got ${was} in one run, and ${is} in another` };
     const differences = findDifferences(other, first, masks);
-    if (differences[0])
-      return `left different ${differences[0].source} (${listChangedFields(differences).join(", ")}) in two runs`;
+    if (!differences[0]) continue;
+    const message = `left different ${differences[0].source} (${listChangedFields(differences).join(", ")}) in two runs`;
+    return differences.every(({ source }) => source === "rows")
+      ? { message, columns: listChangedFields(differences) }
+      : { message };
   }
   return undefined;
 }

@@ -51,6 +51,13 @@ function withoutHeartbeats(tasks: SearchTask[]): SearchTask[] {
 const NONDETERMINISM_HINT =
   "The service either behaves randomly, or keeps state that Holdfast cannot reset, for example in memory or on disk.";
 
+function explainDrift({ outline }: Profiler, { columns }: FlakyRunError): string {
+  if (outline.recorded) return NONDETERMINISM_HINT;
+  if (!outline.isJob || columns.length === 0)
+    return `${NONDETERMINISM_HINT} Disable that state for this run, or list irrelevant tables and columns in the scenario's \`ignore\`.`;
+  return `A cache in the worker's memory can cause that, so disable any for this run. If the value may vary, as a duration does, pass --scenario a file with: export default { ignore: ${JSON.stringify(columns)} }`;
+}
+
 const JOB_WITHOUT_EFFECT_MESSAGE =
   "After the data was restored, the job had no visible effect. The worker may remember finished jobs in memory, in a file or in another database.";
 
@@ -116,10 +123,7 @@ export class Coverage {
 
   noteDrift(profiler: Profiler, action: string, drift: FlakyRunError): void {
     if (drift instanceof RestoreFailedError) return void this.leaveOut(profiler, action, drift.message);
-    const advice = profiler.outline.recorded
-      ? ""
-      : " Disable that state for this run, or list irrelevant tables and columns in the scenario's `ignore`.";
-    this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${NONDETERMINISM_HINT}${advice}`);
+    this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${explainDrift(profiler, drift)}`);
   }
 
   findReason(profiler: Profiler, actions: readonly string[] = profiler.outline.actions): string | undefined {

@@ -25,7 +25,7 @@ import { listJobCommands, listQueueFields } from "../../service/queues/job-comma
 import { type ActionTiming, DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../../service/scenario/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../../service/scenario/trial.ts";
 import { findDifferences, type RowDiff } from "../judge/compare.ts";
-import { findNondeterminism, findUnstableTables } from "../judge/drift.ts";
+import { type Drift, findNondeterminism, findUnstableTables } from "../judge/drift.ts";
 import { dropPeriodicExternalCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
 import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
@@ -96,7 +96,14 @@ async function runOrThrowIfIncomplete(
 }
 
 /** Thrown if identical sequential runs leave different results. */
-export class FlakyRunError extends Error {}
+export class FlakyRunError extends Error {
+  readonly columns: readonly string[];
+
+  constructor(message: string, columns: readonly string[] = []) {
+    super(message);
+    this.columns = columns;
+  }
+}
 
 /** Thrown if the data that an action uses could not be restored. The message is ready to show to the user. */
 export class RestoreFailedError extends FlakyRunError {}
@@ -210,7 +217,7 @@ export class Profiler {
     return actions.some((action) => this.timings[action]?.polls?.length);
   }
 
-  private checkForDrift(runs: readonly Outcome[]): string | undefined {
+  private checkForDrift(runs: readonly Outcome[]): Drift | undefined {
     if (!this.runner.warm || !findNondeterminism(runs, this.rules)) return undefined;
     // Blame a varying table on a background timer only if some SQL statement wrote it by name. Otherwise a database
     // trigger that the action fired may be the writer.
@@ -321,7 +328,7 @@ export class Profiler {
     // shows up as differing results.
     const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
     const drift = this.checkForDrift([profiled.outcome, ...alone]);
-    if (drift) throw new FlakyRunError(drift);
+    if (drift) throw new FlakyRunError(drift.message, drift.columns);
     const none = await this.findBaselines({ mode: "serial", actions: [] }, 2);
     const masks = { ...this.rules, noise: new Set([...findVolatileFields([alone, none]), ...this.rules.noise]) };
     const changes = findDifferences(alone[0]!, none[0]!, masks);
@@ -433,7 +440,7 @@ export class Profiler {
     const drift = this.checkForDrift(known);
     if (!drift) return known;
     this.baselines.delete(key);
-    throw new FlakyRunError(drift);
+    throw new FlakyRunError(drift.message, drift.columns);
   }
 }
 

@@ -272,11 +272,12 @@ test("an external call or write counts as background activity only if the idle s
 
 test("sequential runs count as nondeterministic if they differ in a status, in whether a row changes, or in an updated amount", () => {
   const update = (row) => changed([{ n: 100, token: "a", until: 2e9 }], { n: 110, token: "a", until: 2e9, ...row });
-  const drift = (...runs) => findNondeterminism(runs, RULES);
+  const drift = (...runs) => findNondeterminism(runs, RULES)?.message;
   expect(drift(update({ token: "b", until: 3e9 }), update({ token: "c", until: 3e9 + 1 }))).toBeUndefined();
   expect(drift(changed([], { n: 1 }), changed([], { n: 2 }))).toBeUndefined();
   expect(drift(update(), update(), outcome({}))).toBe("left different rows (t.n) in two runs");
   expect(drift(update(), update({ n: 120 }))).toBe("left different rows (t.n) in two runs");
+  expect(findNondeterminism([update(), update({ n: 120 })], RULES)?.columns).toEqual(["t.n"]);
   expect(findNondeterminism([update(), update({ n: 120 })], { ...RULES, noise: ["t.n"] })).toBeUndefined();
   expect(drift(...[201, 0].map((status) => ({ ...update(), answers: [answer("a", status)] })))).toBe(
     "got 201 in one run, and no answer in another",
