@@ -7,8 +7,9 @@ import { findRepeatedWrite } from "../../jobs/result/crash-steps.ts";
 import type { StagedFault } from "../../jobs/result/worker-findings.ts";
 import { isRequired, isSearched, lacksCallFor, type WorkerObservations } from "../../jobs/result/worker-test.ts";
 import { getSituation } from "../../jobs/situations.ts";
+import { listSkippedCalls } from "../../jobs/stepped/call-loops.ts";
 import { describeDelayedJobs } from "../../jobs/stepped/job-state.ts";
-import { failEachCall, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
+import { failEachCall, listCalls, terminateDuringJob } from "../../jobs/stepped/live-faults.ts";
 import type { Obstacle } from "../../jobs/stepped/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../jobs/stepped/search.ts";
 import { withholdEachReply } from "../../jobs/stepped/slow-provider.ts";
@@ -121,6 +122,7 @@ async function injectFaults(
   seen.library = prepared.job.recording.library?.name;
   seen.leftOut.unshift(...describeDelayedJobs(prepared.job.recording));
   seen.fixedClockReason = prepared.job.testbed.fixedClockReason;
+  const skippedCalls = listSkippedCalls(listCalls(prepared)).length;
   // These faults come last, because they end the workers that the other situations share.
   const rank = (fault: string) => ["worker-terminate", "provider-slow"].indexOf(fault);
   for (const fault of faults.toSorted((a, b) => rank(a) - rank(b))) {
@@ -128,6 +130,8 @@ async function injectFaults(
     const { when } = getSituation(fault);
     if ((seen.job && lacksCallFor(fault, seen.job)) || !continues()) continue;
     show(when);
+    if (skippedCalls > 0 && (fault === "provider-error" || fault === "provider-reply-lost"))
+      seen.leftOut.push(`${fault} at ${skippedCalls} further calls in a loop`);
     const titles = new Map<string, string>();
     prepared.job.testbed.onSuspicion = (after, harm) => {
       if (harm) titles.set(after, formatJobTitle(harm, when));

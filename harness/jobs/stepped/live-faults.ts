@@ -12,6 +12,7 @@ import { haveSameParameters } from "../../service/providers/idempotency-keys.ts"
 import type { OutsideEffect, ProviderFault } from "../../service/providers/stubs.ts";
 import { hasRole } from "../../service/queues/queues.ts";
 import { STOP_GRACE_MS } from "../../service/stops.ts";
+import { listSkippedCalls } from "./call-loops.ts";
 import { CrashPointTester, toStory } from "./crash-point.ts";
 import { isSameRoute } from "./crash-testbed.ts";
 import { judgeExtraCalls } from "./extra-calls.ts";
@@ -22,7 +23,7 @@ import { type Obstacle, stepWorkers, toState } from "./other-crashes.ts";
 import type { CrashState } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { PreparedJob, ShowActivity } from "./search.ts";
-import { listChangedData, type Snapshot } from "./snapshot.ts";
+import { type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { type Staging, stageOnWorkers } from "./staging.ts";
 import { listWriteKinds } from "./stepper.ts";
 
@@ -36,10 +37,10 @@ const OWN_RETRY_WAIT_MS = 35_000;
 /** The 503s of a job's first call to each route last at least this long. */
 export const MIN_OUTAGE_MS = 2_000;
 /**
- * A provider recovers after this many refusals or this long, even if the attempt goes on, so that a worker which never
+ * A provider recovers after this many retries or this long, even if the attempt goes on, so that a worker which never
  * gives up can finish.
  */
-const MAX_REFUSALS = 12;
+const MAX_REFUSED_RETRIES = 12;
 const MAX_REFUSAL_MS = 8_000;
 
 export const NOT_REACHED: Obstacle = { obstacle: "the job did not reach its effect again" };
@@ -156,6 +157,9 @@ async function stageTermination(
   return await judgeOutcome(staging, new CrashPointTester(job, judge, () => []), "SIGTERM", show, { delayMs });
 }
 
+export const listCalls = ({ job }: PreparedJob): JobEffect[] =>
+  job.recording.finished.effects.filter(({ call }) => call);
+
 /**
  * Gives each of the job's outside calls a fault, in separate runs.
  * A job that survives the errors then gets a rate limit at each of its endpoints, and failed entries in each batch. A
@@ -168,16 +172,19 @@ export async function failEachCall(
   fault: "error" | "lost reply",
   show: ShowActivity,
 ): Promise<CrashStep[] | Obstacle> {
-  const calls = prepared.job.recording.finished.effects.filter(({ call }) => call);
+  const calls = listCalls(prepared);
+  const skipped = listSkippedCalls(calls);
   const firsts = calls.flatMap((call, index) =>
     calls.findIndex(({ identity }) => isSameRoute(identity, call.identity)) === index ? { ...call, index } : [],
   );
-  const runs: CallFault[] = calls.map((_, index) => ({
-    fault,
-    index,
-    lasts: fault === "error",
-    minMs: fault === "error" && firsts.some((first) => first.index === index) ? MIN_OUTAGE_MS : 0,
-  }));
+  const runs: CallFault[] = [...calls.keys()]
+    .filter((index) => !skipped.includes(index))
+    .map((index) => ({
+      fault,
+      index,
+      lasts: fault === "error",
+      minMs: fault === "error" && firsts.some((first) => first.index === index) ? MIN_OUTAGE_MS : 0,
+    }));
   for (const { identity, call, providerKey, index } of firsts) {
     if (fault === "error" && !isMailCall(identity)) runs.push({ fault: "rate limit", index, lasts: true });
     if (fault === "error" && refuseEntries(call!)) runs.push({ fault: "failed entries", index, lasts: false });
@@ -303,7 +310,10 @@ class FaultyProvider {
     this.hasAttemptEnded ||= !listChangedData(await this.start.snapshot, await testbed.takeSnapshot()).every(
       isHeartbeat,
     );
-    const isOver = ++this.refusals >= MAX_REFUSALS || performance.now() - this.start.atMs > MAX_REFUSAL_MS;
+    // The job's other calls to that endpoint are not retries.
+    const others = recording.finished.effects.filter(({ identity }) => isSameRoute(identity, this.hit!.identity));
+    const retries = ++this.refusals - Math.max(0, others.length - 1);
+    const isOver = retries >= MAX_REFUSED_RETRIES || performance.now() - this.start.atMs > MAX_REFUSAL_MS;
     this.wasOutlasted = isOver && !this.hasAttemptEnded;
     this.isHealed ||= this.hasAttemptEnded || isOver;
     return !this.isHealed;

@@ -70,7 +70,9 @@ export const IDLE_TIMEOUT_MARGIN_MS = 400;
 const EFFECT_TIMEOUT_MS = 30_000;
 const UNRESTORED_STORE =
   ' It may remember its first run in the server of --allow-port, which Holdfast cannot restore. For this test, keep its "done" marker in Redis.';
+/** Each state costs a recovery. The crashes after calls share the recovery of their state, so a job may have more. */
 const MAX_CRASH_STATES = 40;
+const MAX_EFFECTS = 500;
 /** A write that still repeats this long after the job's last step comes from a timer. */
 const PERIODIC_AFTER_IDLE_MS = 500;
 /**
@@ -134,8 +136,8 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
       if (!testbed.isRunningJob(before)) rests.push({ idleMs, snapshot: before });
       [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
     }
-    if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
-      throw new UntestableJob(`The job has more than ${MAX_CRASH_STATES} steps.`);
+    if (recorder.states.length > MAX_CRASH_STATES) throw describeLargeJob(`${MAX_CRASH_STATES} different writes`);
+    if (step.effects.length > MAX_EFFECTS) throw describeLargeJob(`${MAX_EFFECTS} outside calls`);
     if (
       !testbed.job &&
       plan.work.from === "command" &&
@@ -172,6 +174,11 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     longLoops,
   };
 }
+
+const describeLargeJob = (limit: string): UntestableJob =>
+  new UntestableJob(
+    `The job makes more than ${limit}. Give it fewer items, in its rows or in --data. Three are enough for a loop.`,
+  );
 
 /**
  * Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed,

@@ -15,3 +15,13 @@ test.each(["counts", "marks"])("a crash repeats a write in a long loop: %s", asy
   const { rows, text } = await run(way, "worker-kill");
   expect(rows, text).toEqual(["failed: repeated"]);
 });
+
+test.each([
+  ["throws", 0],
+  ["swallows", 1],
+])("a job with 60 calls gets a verdict, if it %s after a refusal", async (way, exitCode) => {
+  const options = ["--bullmq", "mail", "--only-faults", "worker-kill,provider-error"];
+  const run = await runWorkerTest(options, `node newsletter.mjs ${way}`);
+  expect(run.exitCode, run.text).toBe(exitCode);
+  expect(run.result.leftOut).toContain("provider-error at 55 further calls in a loop");
+});
