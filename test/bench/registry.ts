@@ -14,6 +14,7 @@ import { convergeApplication, convergeLibraries, convergeRunner } from "./conver
 import { due } from "./due.ts";
 import { exampleSearches } from "./example-searches.ts";
 import type { Benchmark } from "./figure.ts";
+import { growth } from "./growth.ts";
 import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
 import {
@@ -37,7 +38,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
-import { crashVerdicts, largeJob, workerKill, workerTests } from "./worker-kill.ts";
+import { crashVerdicts, workerKill, workerTests } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -53,7 +54,7 @@ export const benchmarks: readonly Benchmark[] = [
   realRun,
   workerKill,
   ...workerTests,
-  largeJob,
+  ...growth,
   crashVerdicts,
   redelivery,
   convergeRunner,

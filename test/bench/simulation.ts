@@ -212,7 +212,7 @@ function statOf(pid: string): number[] {
 }
 
 /** Returns the CPU time of all child processes that have exited. Node has no API for this. */
-function childrenMs(): number {
+export function childrenMs(): number {
   const stat = statOf("self");
   return (stat[16]! + stat[17]!) * 10;
 }

@@ -128,7 +128,7 @@ export const workerKill: Benchmark = {
   },
 };
 
-const RETRIED_RECEIPTS = ["--bullmq", "receipts", "--job-options", '{"attempts":5,"backoff":1000}'];
+export const RETRIED_RECEIPTS = ["--bullmq", "receipts", "--job-options", '{"attempts":5,"backoff":1000}'];
 const WORKERS = [
   ["example", 1, [...RETRIED_RECEIPTS, "--", "node", resolve("examples/queue-worker/worker.fixed.js")]],
   [
@@ -156,21 +156,3 @@ export const workerTests = WORKERS.map(
     },
   }),
 );
-
-async function measureImportSeconds(lineCount: number): Promise<number> {
-  const worker = ["--postgres", "import-lines.sql", "--env", `LINE_COUNT=${lineCount}`, "--", "node import-lines.mjs"];
-  const { result, cpuMs } = await harness(cwd, ["app", ...RETRIED_RECEIPTS, ...worker]);
-  ok(result.status === "passed", result.statusReason);
-  return cpuMs / 1_000;
-}
-
-export const largeJob: Benchmark = {
-  name: "large-job",
-  method: "Processor time of the whole worker test, for a BullMQ job that sends separate INSERTs",
-  installsPackages: true,
-  findMissing: () => (process.platform === "linux" ? undefined : "Linux"),
-  async run() {
-    const [small, large] = [await measureImportSeconds(100), await measureImportSeconds(1_000)];
-    return [compare("a job with 1,000 INSERTs", large, "100 INSERTs", small, "s", 3)];
-  },
-};
