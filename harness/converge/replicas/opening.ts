@@ -30,7 +30,7 @@ type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
 type Experiment =
   | { kind: Interruption; message: number }
   | { kind: "edit during pull" | "behind"; message: number; action: string }
-  | { kind: "clock ahead" | "clock behind"; action: string }
+  | { kind: "clock ahead" | "clock behind" | "same item"; action: string }
   | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
 /**
@@ -102,6 +102,8 @@ function listExperiments(application: Application): Experiment[] {
     ...actions.flatMap(afterEachResponse),
     ...withFirstAction("clock ahead", hasSkewLimit),
     ...withFirstAction("clock behind", hasSkewLimit),
+    // The first action usually creates an item, and picks none.
+    ...actions.slice(1).map((action): Experiment => ({ kind: "same item", action })),
   ];
 }
 
@@ -153,6 +155,7 @@ export class OpeningPlanner {
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
     else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
     else if (experiment.kind === "tie") yield* this.editInSameMillisecond(experiment.action, repetition);
+    else if (experiment.kind === "same item") yield* this.editSameItem(experiment.action, repetition);
     else if (experiment.kind === "outage") yield* this.outlastRetries(experiment.action);
     else if (experiment.kind === "edit after restart") yield* this.editAfterRestart(experiment.action);
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
@@ -346,6 +349,18 @@ export class OpeningPlanner {
     yield this.act(this.subject, action);
     const picks = pickAnotherValue(this.execution.history.records.at(-1)?.choices, repetition);
     yield { ...this.act(this.other, action), picks };
+  }
+
+  /** Lets two replicas change one of several items concurrently, in the same way or with another value. */
+  private *editSameItem(action: string, repetition: number): Generator<RecordedStep, void> {
+    const { subject, other, execution } = this;
+    // A move needs a list with other items.
+    for (let left = 2; left > 0; left--)
+      yield this.actWithNewValue(subject, execution.devices.application.actions[0]!, 0);
+    yield makeFullSyncStep(++this.lastId);
+    yield this.act(subject, action);
+    const picks = repetition % 2 === 0 ? [] : pickAnotherValue(execution.history.records.at(-1)?.choices, repetition);
+    yield { ...this.act(other, action), picks };
   }
 
   private *editTwiceOffline(action: string, repetition: number): Generator<RecordedStep, void> {

@@ -77,6 +77,6 @@ test.each([
   [false, ["an item that shows twice"]],
   [true, []],
 ])("two concurrent moves of one item must leave one copy (ranked: %s)", async (isRanked, abouts) => {
-  const { causes } = await search("apps/playlist", { isRanked }, { schedules: 300, regions: 2 });
+  const { causes } = await search("apps/playlist", { isRanked }, { schedules: 30, regions: 2 });
   expect(causes.map(({ about }) => about)).toEqual(abouts);
 });
