@@ -159,7 +159,9 @@ function traceWrite(
       lines.some(({ values }) => values?.length) ||
       !lines.filter(isFrom(writer)).some(({ data }) => mayHideValues(data));
     const next = after(lines, awaited ?? action).find((line) => isFrom(writer)(line) && line.data !== undefined);
-    return isReadable && !hasSpread
+    // A replica that lost the value before its next message had no chance to send it.
+    const wasLostFirst = !awaited && revert !== undefined && (!next || lines.indexOf(revert) < lines.indexOf(next));
+    return isReadable && !hasSpread && !wasLostFirst
       ? trace("unsent", [action, `no message ever carries ${name}`], [awaited], [next])
       : undefined;
   }
