@@ -225,7 +225,8 @@ export const shortLease: Scenario = {
       "delay-request(command='DEL|UNLINK', delay=900ms, target=client:1)",
       "worker-stop(on=grant, after=50ms, for=2s, target=worker:2)",
       // Targets a non-atomic acquire (SETNX, then EXPIRE): the EXPIRE fails or is never sent, and then the holder dies.
-      "error-reply(command='PEXPIRE|EXPIRE', error=TRYAGAIN, target=client:3)",
+      // Only the first one fails, because a lock that sends it in a MULTI would otherwise never be granted.
+      "error-reply(command='PEXPIRE|EXPIRE', error=TRYAGAIN, nth=1, target=client:3)",
       "worker-kill(on=grant, after=50ms, target=worker:3)",
       `pause-between(command='${ACQUIRE}', target=client:4, for=600ms)`,
       "worker-kill(at=500ms, target=worker:4)",

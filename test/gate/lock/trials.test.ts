@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import { expect, test } from "vitest";
 import { judgeFailureTrials } from "../../../harness/lock/judge-trials.ts";
 import { readStoredRun } from "../../../harness/lock/result/recheck.ts";
@@ -51,4 +52,16 @@ test("the scenario in which locks expire mid-job (short-lease) raises no false a
     "matrix --virtual --lock set-nx-fenced --lock mutex-server --scenario short-lease --seed 2569473789 --json";
   const { cells } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);
   expect(cells).toMatchObject(Array(2).fill({ verdict: "held", checks: [] }));
+});
+
+test("short-lease has a verdict for a lock whose whole acquire fails with its PEXPIRE", async () => {
+  const lock = [
+    "--lock",
+    resolve("test/fixtures/locks/acquires-in-multi.mjs"),
+    "--call",
+    "withLock(name, ttlMs, work)",
+  ];
+  const args = ["matrix", "--virtual", ...lock, "--scenario", "short-lease", "--seed", "1", "--json"];
+  const { cells } = JSON.parse((await startHarness(args, folderForTest())).stdout);
+  expect(cells).toMatchObject([{ verdict: "held" }]);
 });
