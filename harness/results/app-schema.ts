@@ -133,6 +133,8 @@ const crashStepSchema = z.object({
   lacksStalledCheck: z.boolean().optional(),
   /** True if the fault left a key behind that a successful attempt deletes. */
   keepsLock: z.boolean().optional(),
+  /** A key that the job had set to stay, and that expired before the job was repeated. */
+  expiredKey: z.object({ name: z.string(), ttlMs: z.number() }).optional(),
   /** True if the crash came before the job added a follow-up job, and no later attempt added it. */
   omitsFollowUp: z.boolean().optional(),
   /** True if a known queue had already let go of the job when the fault hit. */

@@ -71,9 +71,12 @@ export function suggestFix(step: FailedStep, library?: string): string | undefin
   const atomically = step.differences!.every(({ field }) => field.startsWith("Redis "))
     ? "one MULTI or Lua script"
     : "one transaction";
-  return step.outcome === "repeated"
-    ? `Put the repeated write and a record that it was done in ${atomically}, and skip the write if that record exists.`
-    : `Put the writes on both sides of the crash in ${atomically}. If they go to different servers, make each idempotent, and mark the job as done last.`;
+  if (step.outcome !== "repeated")
+    return `Put the writes on both sides of the crash in ${atomically}. If they go to different servers, make each idempotent, and mark the job as done last.`;
+  const recordIt = `the repeated write and a record that it was done in ${atomically}, and skip the write if that record exists.`;
+  if (!step.expiredKey) return `Put ${recordIt}`;
+  const { name, ttlMs } = step.expiredKey;
+  return `The key ${name} expired after ${formatNanoseconds(ttlMs * 1e6)}, before the job came back. If it marks the work as done, give it a TTL that outlasts every redelivery. Otherwise put ${recordIt}`;
 }
 
 function explainLoss(plan: AppPlan, { storedIn = [], waitedMs }: CrashStep): string[] {

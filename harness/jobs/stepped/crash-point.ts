@@ -1,6 +1,7 @@
 // Tests one crash point: lets new workers recover, asks the control runs about any difference, and names the outcome.
 
 import { groupBy } from "../../core/collections.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { assumeHarmlessRepeats, assumeHarmlessWrite, assumeKeys, hasKeys } from "../../service/assumptions.ts";
@@ -249,6 +250,7 @@ export class CrashPointTester {
     return {
       outcome: "repeated",
       ...describeDifferences(repeated),
+      expiredKey: findExpiredKey(recording, state.snapshot, recovery),
       keyWindowMs: forgotten?.effect?.providerKey?.windowMs,
       changedKeys: this.judge.effects.findChangedKeys(repeated, listAllEffects(state, recovery)),
       ...(this.repeatsEarlierCalls(state, repeated) && { repeatsEarlierCalls: true }),
@@ -276,6 +278,19 @@ const keepsTemporaryKey = ({ states, finished, queued, library }: JobRecording, 
       ![queued, finished].some((one) => one.keys.has(id)) &&
       states.some(({ snapshot }) => snapshot.keys.has(id)),
   );
+
+/** Finds a key that a finished job keeps, such as a "done" marker, and that expired before the job returned. */
+function findExpiredKey(
+  { queued, finished, library }: JobRecording,
+  crash: Snapshot,
+  { backAfterMs = 0 }: Recovery,
+): CrashStep["expiredKey"] {
+  const expired = [...crash.keys].find(
+    ([id, { key, ttlMs }]) =>
+      ttlMs >= 0 && ttlMs < backAfterMs && finished.keys.has(id) && !queued.keys.has(id) && !library?.owns(String(key)),
+  );
+  return expired && { name: redactAndTruncate(String(expired[1].key), 60), ttlMs: expired[1].ttlMs };
+}
 
 /** One assumption for each table or key pattern that the job's error path wrote. */
 function listExtraWrites(additional: readonly Difference[]): Assumption[] {

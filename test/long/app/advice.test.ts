@@ -15,6 +15,7 @@ describe.each([
   ["throws", "provider-error", "Throw when the call fails"],
   ["awaits", "worker-kill", "Await the call"],
   ["closes", "worker-terminate", "worker.close().then(() => process.exit())"],
+  ["expires", "worker-kill", "give it a TTL that outlasts every redelivery"],
   ["atomic", "worker-kill", "one MULTI or Lua script"],
 ])("the advice '%s' under %s", (name, fault, advice) => {
   function run(form) {
@@ -34,7 +35,7 @@ describe.each([
   });
 
   // A repeated write is the cause itself, so that advice can have no decoy.
-  if (name !== "atomic")
+  if (name !== "atomic" && name !== "expires")
     test("is not printed for the decoy", async ({ expect }) => {
       const { exitCode, result, text } = await run("decoy");
       // The decoy for `closes` does not await its calls, which another rule sees.
