@@ -1,3 +1,4 @@
+import { sum } from "../../statistics/sums.ts";
 import { DUPLICATED_ITEM, LOST_FIELD } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
@@ -138,9 +139,14 @@ function hasWonConflict({ concurrent, before, serial, alone }: ViewsByExecutionO
  */
 function removeSameItems({ concurrent, before, alone }: ViewsByExecutionOrder): boolean {
   const [had, has] = [listGeneratedStrings(before), listGeneratedStrings(concurrent)];
-  const isRemoval = had.some((value) => !has.includes(value)) && has.every((value) => had.includes(value));
+  const removesValue = had.some((value) => !has.includes(value)) && has.every((value) => had.includes(value));
+  // An editor may remove a single character, which leaves the values around it in pieces.
+  const isRemoval = removesValue || countCharacters(concurrent) < countCharacters(before);
   return isRemoval && alone.every((views) => !differsFromAll(concurrent, views));
 }
+
+const countCharacters = (view: unknown): number =>
+  sum(listKeysAndPrimitives(view), (leaf) => (typeof leaf === "string" ? leaf.length : 0));
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
   if (keepsNeither(outcomes, pair) || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;

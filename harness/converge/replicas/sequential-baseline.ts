@@ -210,6 +210,8 @@ async function runSequentially(
   execution.moveClocks(SHORT_ACTION_GAP_MS);
   for (const [turn, { step, choices, device, times = 1, picks = choices.made }] of records.entries()) {
     const viewBefore = readView();
+    // The step seeds the action's random numbers, so rerun 0 creates the same ids as the original schedule.
+    devices.time.stepId = step.id;
     for (let left = times; left > 0; left--) await execution.act({ ...step, picks, beside: undefined }, choices);
     assertIdle(
       minimisesElapsedTime
